@@ -14,7 +14,16 @@ from types import ModuleType
 from haop.model.config.sidecar import Sidecar
 
 # Sidecars start, and hooks run, in this order.
-FEATURES = ["haop.guard", "haop.drills", "haop.backup", "haop.endpoint", "haop.pooler", "haop.web", "haop.monitoring"]
+FEATURES = [
+    "haop.guard",
+    "haop.drills",
+    "haop.backup",
+    "haop.endpoint",
+    "haop.pooler",
+    "haop.web",
+    "haop.monitoring",
+    "haop.upgrade",
+]
 
 
 def modules(name: str) -> list[ModuleType]:

@@ -16,7 +16,7 @@ from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, N
 from haop.monitoring.config import Monitoring
 from haop.operations.init import InitOptions, initialise
 from haop.pooler.config import Pooler
-from haop.project import Project, load
+from haop.project import Project, load, rendering
 from haop.system.files import shipped, sources
 from haop.web.config import Redis
 
@@ -45,7 +45,8 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes}
                 | {kind.name: kind.of(ProxySpec()) for kind in ENDPOINTS},
             )
-            yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack()
+            upgrade = {"upgrade.sh": rendering.script("upgrade.sh", spec)}
+            yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack() | upgrade
     project = initialise(folder / "spread", InitOptions(runtime="hosts", engine="patroni")).project
     with (project.root / "haop.toml").open("a") as config:
         config.write('\n[backup]\nrepository = "/mnt/backups"\n')

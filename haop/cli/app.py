@@ -28,6 +28,7 @@ from haop.cli.commands import (
     salvage,
     setup,
     support,
+    upgrade,
 )
 from haop.cli.drill import commands as drill
 from haop.cli.help import Group
@@ -158,7 +159,21 @@ def root(
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
 
 
-for group in (setup, adopt, cluster, diagnostics, monitoring, roles, move, logs, connect, restore, demo, support):
+for group in (
+    setup,
+    adopt,
+    cluster,
+    diagnostics,
+    monitoring,
+    roles,
+    move,
+    logs,
+    connect,
+    restore,
+    demo,
+    support,
+    upgrade,
+):
     group.register(app)
 app.add_typer(backup.app, name="backup", cls=HabitGroup)
 app.add_typer(drill.app, name="drill", cls=HabitGroup)

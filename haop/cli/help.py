@@ -10,7 +10,7 @@ TASKS = {
     "The main job": ("init", "up", "status", "drill", "logs"),
     "Connect": ("psql", "dsn"),
     "Find out what is wrong": ("doctor", "explain", "events", "check", "report"),
-    "Stop and maintain": ("down", "restart", "switchover", "render"),
+    "Stop and maintain": ("down", "restart", "switchover", "upgrade", "render"),
     "After a failure": ("failover", "rejoin", "rebuild", "salvage", "acknowledge"),
     "Back up and restore": ("backup", "restore", "restore-point", "copy"),
     "Automatic failover and alerts": ("guard", "notify", "metrics"),

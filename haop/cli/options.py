@@ -70,6 +70,10 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
             raise
     if changing:
         ctx.with_resource(locks.held(project, changing))
+        if ctx.info_name not in {"upgrade", "down"}:
+            from haop.upgrade.record import require_not_switching
+
+            require_not_switching(project)
         if not guarded:
             try:
                 ctx.with_resource(guard_hold.hold(project, changing))

@@ -59,6 +59,9 @@ class Feature:
     def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
         """Called by `haop failover`, not by the guard."""
 
+    def forget_timelines(self, cluster: Cluster) -> None:
+        """Called by `haop upgrade` while no node runs: the next primary may have a lower timeline and WAL position."""
+
     def after_deletion(self, cluster: Cluster) -> None:
         """Remove the feature's records of the data that `haop down --volumes` has deleted."""
 

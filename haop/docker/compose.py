@@ -65,13 +65,13 @@ class Compose:
         return dict(line.split() for line in output.splitlines() if line.strip())
 
 
-def pull(image: str, engine: str, report: Callable[[str], None]) -> None:
-    """Pull an image on that engine, with the logins of the `docker` command.
+def pull(image: str, engine: str | None, report: Callable[[str], None]) -> None:
+    """Pull an image on that engine or the default one, with the logins of the `docker` command.
 
     Raises:
         CommandFailed: with the last lines of its output.
     """
-    watch(("docker", "pull", image), report, environment=_environment() | {"DOCKER_HOST": engine})
+    watch(("docker", "pull", image), report, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
 
 
 def check_version() -> None:

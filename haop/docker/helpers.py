@@ -9,11 +9,11 @@ from docker.types import LogConfig
 
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import chunks, translate_errors
-from haop.errors import HaopError, Refused
+from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.config.hosts import SOCKET
 from haop.system.waiting import wait_until
 
-_START_SECONDS, _STOP_SECONDS = 15.0, 60.0
+_START_SECONDS, _STOP_SECONDS, _LEFTOVER_SECONDS = 15.0, 60.0, 5.0
 
 _SHM_BYTES = 2**28  # /dev/shm, for PostgreSQL
 
@@ -103,8 +103,11 @@ def run_isolated(
     folders: Mapping[str, str],
     volumes_from: str | None,
     capabilities: Sequence[str],
+    purpose: str = "restore",
+    writable: Mapping[str, str] | None = None,
+    network: str = "none",
 ) -> Generator[bytes, None, None]:
-    """Run a program without a network and stream its stdout. The container and its data are removed afterwards.
+    """Run a program and stream its stdout. The container and its data are removed afterwards.
 
     Args:
         containers: the stack's containers.
@@ -115,17 +118,21 @@ def run_isolated(
         folders: read-only mounts, from source to target.
         volumes_from: a service whose volumes are mounted writable.
         capabilities: the Linux capabilities to grant; all others are dropped.
+        purpose: the end of the container's name.
+        writable: writable mounts, from source to target.
+        network: the container's network.
 
     Raises:
         HaopError: the program failed; includes its last lines.
     """
-    client, name = containers.client, f"{containers.project}-restore"
+    client, name = containers.client, f"{containers.project}-{purpose}"
     lines: deque[str] = deque(maxlen=3)
     with translate_errors(f"run {argv[0]} in a temporary container"):
-        _remove_leftover(containers, name)
+        _remove_leftover(containers, name, purpose)
         settings = client.create_host_config(
-            binds=[f"{source}:{target}:ro" for source, target in folders.items()],
-            network_mode="none",
+            binds=[f"{source}:{target}:ro" for source, target in folders.items()]
+            + [f"{source}:{target}" for source, target in (writable or {}).items()],
+            network_mode=network,
             volumes_from=[containers.id(volumes_from)] if volumes_from else None,
             cap_drop=["ALL"],
             cap_add=[*capabilities],
@@ -158,11 +165,18 @@ def run_isolated(
         raise HaopError(f"{argv[0]} in a container failed with exit code {code}: {' / '.join(lines)}")
 
 
-def _remove_leftover(containers: Containers, name: str) -> None:
-    """Remove the container of a haop that was killed; refuse if it still runs."""
+def _remove_leftover(containers: Containers, name: str, purpose: str) -> None:
+    """Remove the container of a haop that was killed; refuse if it still runs after a moment."""
     with suppress(NotFound):
-        if containers.client.inspect_container(name)["State"]["Running"]:
-            raise Refused("another restore is running", hint=f"wait for it, or end it: docker rm --force {name}")
+        try:
+            wait_until(
+                lambda: not containers.client.inspect_container(name)["State"]["Running"],
+                deadline=_LEFTOVER_SECONDS,
+                waiting_for=name,
+            )
+        except DeadlineExceeded:
+            hint = f"wait for it, or end it: docker rm --force {name}"
+            raise Refused(f"another {purpose} is running", hint=hint) from None
         containers.client.remove_container(name, v=True)
 
 

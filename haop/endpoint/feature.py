@@ -61,6 +61,9 @@ class EndpointFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         return findings.findings(cluster, status)
 
+    def forget_timelines(self, cluster: Cluster) -> None:
+        _accept_older_timeline(cluster)
+
     def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
         if promotion.reinstated:
             _accept_older_timeline(cluster)

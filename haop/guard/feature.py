@@ -73,10 +73,14 @@ class GuardFeature(Feature):
         else:
             yield from _paused(cluster)
 
-    def after_deletion(self, cluster: Cluster) -> None:
-        if (operations := cluster.engine.guard_operations) and not cluster.project.spec.adopted:  # that volume stays
+    def forget_timelines(self, cluster: Cluster) -> None:
+        if operations := cluster.engine.guard_operations:
             operations.forget()
             process.forget_status(cluster.project)
+
+    def after_deletion(self, cluster: Cluster) -> None:
+        if not cluster.project.spec.adopted:  # that volume stays
+            self.forget_timelines(cluster)
 
     def stop(self, cluster: Cluster) -> bool:
         return bool(process.stop(cluster.project))

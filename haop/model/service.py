@@ -71,6 +71,21 @@ class Service:
     stop_grace: str | None = None  # the time until it is killed
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Job:
+    """A shell script that runs once on a node's disk, whether or not the node runs.
+
+    The runtime adds to its environment: HAOP_VOLUME (the node's folder), PGDATA, HAOP_CLUSTER, HAOP_BINDIR, and
+    HAOP_SECRETS (only with `has_network`). In a container it runs as root. Its stdin closes when haop exits.
+    """
+
+    name: str  # jobs that run at the same time have different names
+    script: str
+    arguments: tuple[str, ...]
+    environment: Mapping[str, str]  # never a secret
+    has_network: bool = False  # it reaches the nodes as their peers do
+
+
 class State(StrEnum):
     """The state of a service as the runtime knows it, without a connection to the server."""
 

@@ -55,6 +55,10 @@ class PoolerFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         return _access_findings(cluster, status.primary.name) if status.primary else ()
 
+    def forget_timelines(self, cluster: Cluster) -> None:
+        for pooled in RunningPooler.of(cluster):
+            pooled.runtime.run_script(pooled.service, "forget")
+
     @contextmanager
     def around_planned_stop(
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool

@@ -16,7 +16,8 @@ from haop.system.clock import SYSTEM_CLOCK, Clock
 
 _RETENTION = timedelta(days=90)
 _SHARED_EVENTS = 20  # the number of newest events to copy: etcd may have been down when they happened
-PROMOTING_COMMANDS = {"up", "switchover", "failover", "restart", "restore", "move"}  # first words of commands
+# The first words of commands.
+PROMOTING_COMMANDS = {"up", "switchover", "failover", "restart", "restore", "move", "upgrade"}
 _SHARED_FIELDS = ("action", "outcome", "node", "duration_seconds", "detail")
 
 

@@ -179,6 +179,11 @@ def project(spec: ClusterSpec) -> dict[str, str]:
     }
 
 
+def script(name: str, spec: ClusterSpec) -> str:
+    """A script that haop runs itself, and that is not in `stack/`."""
+    return _rendered([name], {"postgres": spec.postgres, "container": spec.deployment.in_containers})[name]
+
+
 def unit(values: Mapping[str, object]) -> str:
     """A systemd unit that runs the guard."""
     return _rendered(["guard.service"], values)["guard.service"]

@@ -8,9 +8,9 @@ from datetime import datetime
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from haop.errors import HaopError
+from haop.errors import HaopError, Refused
 from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.service import Endpoint, Exit, LastExit, LogLine, Service, ServiceState
+from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Service, ServiceState
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -173,6 +173,18 @@ class Runtime(Protocol):
 
     def reconnect(self, name: str) -> None:
         """Connect a node again, if it was disconnected."""
+        return
+
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+        """Run a job with the nodes' programs, and yield its output. It is stopped when the generator is closed.
+
+        Raises:
+            HaopError: the job failed; includes the last lines of its stderr, each of which `report` has received.
+        """
+        raise Refused("this runtime cannot run programs on a node's disk")
+
+    def check_programs(self, settings: str, step: Step) -> None:
+        """Get the nodes' programs, and refuse settings that they reject. The data may be of another version."""
         return
 
     def check_image(self) -> None:

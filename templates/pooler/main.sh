@@ -52,6 +52,6 @@ serve() {
 pgbouncer=$(command -v pgbouncer || echo /usr/sbin/pgbouncer)
 if [ ! -x "$pgbouncer" ]; then log_line FATAL 'pgbouncer is missing: install its package' >&2; exit 78; fi
 case ${1:-serve} in
-    hold | expire | resume | pools | serve | version) action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
+    hold | expire | forget | resume | pools | serve | version) action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
     *) log_line FATAL "unknown command: $1" >&2; exit 78 ;;
 esac

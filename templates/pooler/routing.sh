@@ -56,6 +56,8 @@ route_writes() {  # host, port, timeline; ignores a former primary on an older t
     route_reads
 }
 
+forget() { rm -f "$state/timeline"; }
+
 add_standby() { { [ -s "$state/standby-$1-$2" ] || echo "host=$1 port=$2" >"$state/standby-$1-$2"; } && route_reads; }
 
 remove_standby() {

@@ -243,6 +243,15 @@ def node_image(spec: ClusterSpec) -> str:
     return spec.compose.image or f"postgres:{spec.postgres}"
 
 
+def upgrade_hint(found: str, wanted: int) -> str:
+    """The end of a hint, if `haop.toml` names a newer version than that of the data.
+
+    >>> upgrade_hint("17", 18), upgrade_hint("18", 17)
+    ('; then: haop upgrade --to 18', '')
+    """
+    return f"; then: haop upgrade --to {wanted}" if found.isdigit() and int(found) < wanted else ""
+
+
 def _nodes(top: Table, hosts_spec: HostsSpec) -> tuple[NodeSpec, ...]:
     tables = top.tables("nodes")
     if not NODES_AT_LEAST <= len(tables) <= NODES_AT_MOST:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from haop import features
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
-from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image
+from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
 from haop.postgres.log import startup_errors
 from haop.project import CONFIG, Project
 from haop.runtimes.base import Step
@@ -130,6 +130,23 @@ def explained(error: HaopError, images: Sequence[str]) -> HaopError:
     return error
 
 
+def pull_missing(containers: "Containers", image: str, step: Step) -> None:
+    """Pull an image that this machine lacks.
+
+    Raises:
+        Refused: it cannot be pulled.
+    """
+    from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
+
+    if not containers.has_image(image):
+        with step(f"pull {image}") as report:
+            try:
+                pull(image, None, report)
+            except HaopError as error:
+                reason, hint = error.message.partition(": ")[2], f"try it: docker pull {image}"
+                raise Refused(f"cannot pull the image {image}: {reason}", hint=hint) from error
+
+
 def _check_port(containers: "Containers", name: str, port: int) -> None:
     """Refuse a port that another container publishes or a process listens on."""
     found = containers.inspect(name)
@@ -186,7 +203,8 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
         raise Refused(
             f"the image {node_image(spec)} has PostgreSQL {found[1]}; haop.toml says postgres = {spec.postgres}",
             hint=f"if the cluster is new or was created with this image: haop down, set postgres = {found[1]} in "
-            f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}",
+            f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}. "
+            "To change the version of existing data: haop upgrade --to VERSION",
         )
 
 
@@ -271,8 +289,8 @@ def _check_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pu
         volume = spec.node(name).volume or f"{spec.name}_{name}"
         raise Refused(
             f"the volume {volume} has data of PostgreSQL {version}; haop.toml says {spec.postgres}",
-            hint=f"set postgres = {version} in haop.toml, with an image of that version; to upgrade, dump and restore "
-            "into a new cluster",
+            hint=f"set postgres = {version} in haop.toml again, with an image of that version"
+            + upgrade_hint(version, spec.postgres),
         )
     return bool(version)
 

@@ -20,8 +20,8 @@ from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
-from haop.model.config.spec import ClusterSpec
-from haop.model.service import ENDED, Endpoint, Exit, LastExit, LogLine, Problem, Service, ServiceState, State
+from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.service import ENDED, Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
 from haop.project import STATE, Project
 from haop.runtimes import fence_marker
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
@@ -192,6 +192,25 @@ class ComposeRuntime(Runtime):
             node=node,
             folders={str(self.stack.project.stack): "/etc/haop"},
         )
+
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+        """Runs in a temporary container of the nodes' image."""
+        files = self.stack.project.state / "secrets" / node
+        return scripts.run_job(
+            self.stack.containers,
+            self._spec,
+            node,
+            job,
+            report,
+            network=self._networks.names[1],
+            secrets={str(files / name): f"/run/secrets/{name}" for name in ("passfile", "ca.crt")},
+            shared=f"{self._spec.name}_cluster",
+        )
+
+    def check_programs(self, settings: str, step: Step) -> None:
+        preflight.pull_missing(self.stack.containers, node_image(self._spec), step)
+        preflight.check_image(self._spec, self.stack.containers)
+        preflight.check_settings(self.stack.containers, node_image(self._spec), settings)
 
     def refresh(self, names: Sequence[str]) -> None:
         """Run the node script in the containers, which copies the secrets again."""

@@ -7,13 +7,16 @@ from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from haop.errors import HaopError
-from haop.model.service import Service
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.service import Job, Service
 from haop.runtimes.base import RESTORED
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
 _TEMPORARY_DATA = PurePosixPath(f"/srv/{RESTORED}/data")  # in a temporary container
+_VOLUME, _SHARED = "/srv/node", "/srv/cluster"  # in the container of a job
 # Runs a script, and keeps its process group ID in a file while it runs.
 _WITH_PID_FILE = 'echo "$$" >"$0"; code=0; sh "$@" || code=$?; rm -f "$0"; exit "$code"'
 
@@ -66,4 +69,51 @@ def run_isolated(
         volumes_from=node,
         folders={} if node == service.name else {**folders, service.volume.target: service.volume.target},
         capabilities=service.capabilities,
+    )
+
+
+def run_job(
+    containers: "Containers",
+    spec: ClusterSpec,
+    node: str,
+    job: Job,
+    report: Callable[[str], None],
+    *,
+    network: str,
+    secrets: Mapping[str, str],
+    shared: str,
+) -> Generator[bytes, None, None]:
+    """Implements `Runtime.run_job`. The node's volume has the same path there with every image.
+
+    Args:
+        containers: the containers of the node's machine.
+        spec: the cluster; it names the image.
+        node: whose volume is mounted.
+        job: what to run.
+        report: receives each line of stderr.
+        network: the network of the peers.
+        secrets: the mounts below /run/secrets, from source to target.
+        shared: the volume that all nodes share.
+    """
+    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+    paths = layout(spec.postgres, adopted=bool(spec.adopted))
+    environment = {
+        "HAOP_VOLUME": _VOLUME,
+        "PGDATA": _VOLUME + paths.data.removeprefix(paths.mount),
+        "HAOP_CLUSTER": _SHARED,
+        "HAOP_SECRETS": "/run/secrets",
+    }
+    return run_isolated(
+        containers,
+        node_image(spec),
+        ("sh", "-c", job.script, job.name, *job.arguments),
+        report,
+        environment={**job.environment, **environment},
+        folders=secrets if job.has_network else {},
+        volumes_from=None,
+        capabilities=("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID"),
+        purpose=job.name,
+        writable={spec.node(node).volume or f"{spec.name}_{node}": _VOLUME, shared: _SHARED},
+        network=network if job.has_network else "none",
     )

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
-from haop.model.config.spec import NodeSpec
+from haop.model.config.spec import NodeSpec, upgrade_hint
 from haop.postgres.binaries import Installation
 from haop.postgres.log import startup_errors
 from haop.project import Project
@@ -50,7 +50,7 @@ def check_data(data: Path, major: int, cluster: Path) -> None:
         if (found := private_files.first_line(data / "PG_VERSION")) != str(major):
             raise Refused(
                 f"{data} has data of PostgreSQL {found}; haop.toml says {major}",
-                hint=f"set postgres = {found} in haop.toml; to upgrade, dump and restore into a new cluster",
+                hint=f"set postgres = {found} in haop.toml again{upgrade_hint(found, major)}",
             )
         ours = private_files.first_line(cluster / "system_identifier")
         with os.fdopen(private_files.regular(data / "global" / "pg_control"), "rb") as file:

@@ -19,7 +19,7 @@ import psutil
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.service import Endpoint, Exit, Kind, LogLine, Service, ServiceState, State
+from haop.model.service import Endpoint, Exit, Job, Kind, LogLine, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.runtimes import fence_marker
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
@@ -202,6 +202,23 @@ class LocalRuntime(Runtime):
         yield from stream(
             (*argv, *arguments), report, run_as=self.run_as, environment={**environment, **more}, cwd=Path("/")
         )
+
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+        """Runs as the servers' user."""
+        home = self._folders.home / node
+        environment = {
+            **job.environment,
+            "HAOP_VOLUME": str(home),
+            "PGDATA": str(self._folders.data(node)),
+            "HAOP_CLUSTER": str(self._folders.cluster),
+            "HAOP_BINDIR": str(self._bindir),
+            "HAOP_SECRETS": str(home / "secrets"),
+        }
+        argv = ("sh", "-c", job.script, job.name, *job.arguments)
+        yield from stream(argv, report, run_as=self.run_as, environment=environment, cwd=Path("/"))
+
+    def check_programs(self, settings: str, step: Step) -> None:
+        preflight.check_settings(settings, self._installed)
 
     def _program(self, service: Service) -> tuple[tuple[str, ...], Mapping[str, str]]:
         """The command line and environment of a service's script."""

@@ -1,0 +1,189 @@
+"""upgrade: another version of PostgreSQL, and the way back."""
+
+import sys
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
+from haop.errors import Refused
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from haop.cluster import Cluster
+    from haop.upgrade.major import Result
+    from haop.upgrade.record import Programs, Record
+    from haop.upgrade.rehearsal import Plan
+
+_SCHEMA = "haop.upgrade/1"
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(upgrade)
+
+
+def upgrade(
+    ctx: typer.Context,
+    to: Annotated[int | None, typer.Option(metavar="VERSION", help="The new major version.")] = None,
+    check: Annotated[bool, typer.Option("--check", help="Only rehearse, and print the plan.")] = False,
+    by_dump: Annotated[bool, typer.Option("--by-dump", help="Use pg_dumpall where pg_upgrade cannot do it.")] = False,
+    image: Annotated[str | None, typer.Option(help="The new image, if it is not the official one.")] = None,
+    bindir: Annotated[str | None, typer.Option(metavar="DIR", help="The new programs, for local processes.")] = None,
+    back: Annotated[bool, typer.Option("--back", help="Return to the old version, without the newer writes.")] = False,
+    finish: Annotated[bool, typer.Option("--finish", help="Delete the data of the other version.")] = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Change the version of PostgreSQL, after a rehearsal on a clone.
+
+    The rehearsal says what would fail, and how long writes will stop. The old data are kept as the way back, until
+    --finish. After an interruption, repeat the command, or use --back.
+
+    \b
+    Exit codes: 0 done, 1 failed (the message says which version runs), 2 refused, 4 no primary.
+
+    \b
+    Examples:
+      haop upgrade --to 18 --check
+      haop upgrade --to 18
+      haop upgrade --finish
+    """
+    from haop.upgrade import configuration, record
+
+    if (back or finish) and (to or check or by_dump or image or bindir or (back and finish)):
+        raise Refused("--back and --finish take no other options than --yes and --json", hint="haop upgrade --help")
+    cluster = open_cluster(ctx, changing="upgrade")
+    begun = record.read(cluster.project)
+    if back:
+        _back(cluster, begun, yes=yes, as_json=as_json)
+    elif finish:
+        _finish(cluster, begun, yes=yes, as_json=as_json)
+    elif to is None:
+        raise Refused("to which version?", hint="rehearse it first: haop upgrade --to VERSION --check")
+    elif settled := _settle(cluster, begun, to, check=check, as_json=as_json):
+        is_repeated = begun and not begun.is_settled and not (image or bindir)
+        after = begun.after if begun and is_repeated else configuration.target(settled.project.spec, to, image, bindir)
+        _upgrade(settled, after, by_dump=by_dump, check=check, yes=yes, as_json=as_json)
+
+
+def _settle(cluster: "Cluster", begun: "Record | None", to: int, *, check: bool, as_json: bool) -> "Cluster | None":
+    """End an earlier upgrade to that version. Returns the cluster, if it is still to be upgraded."""
+    from haop.cli.output.console import Steps
+    from haop.upgrade import major
+    from haop.upgrade.record import Phase
+
+    if begun and not begun.is_settled:
+        if check or to != begun.after.postgres or (begun.phase is Phase.RETURNING and begun.started_at):
+            raise Refused(f"{begun.summary} was interrupted", hint=begun.remedy)
+        if not begun.started_at:
+            return major.go_back(cluster.project, begun, Steps()).cluster
+        _show(major.resume(cluster.project, begun, Steps()), as_json=as_json)
+        return None
+    if to == cluster.project.spec.postgres:
+        cluster.runtime.check(cluster.settings())  # names the steps, if haop.toml was changed by hand
+        _say(f"the cluster has PostgreSQL {to} already", {"postgres": to}, as_json=as_json)
+        return None
+    if begun and to > cluster.project.spec.postgres:
+        hint = "delete them first: haop upgrade --finish"
+        raise Refused(f"the data of PostgreSQL {begun.unused.postgres} are kept from the last upgrade", hint=hint)
+    return cluster
+
+
+def _upgrade(cluster: "Cluster", after: "Programs", *, by_dump: bool, check: bool, yes: bool, as_json: bool) -> None:
+    from haop.cli.output.console import Steps
+    from haop.upgrade import major, rehearsal
+
+    question = f"Upgrade to PostgreSQL {after.postgres}?"
+    if not (check or sys.stdin.isatty()):
+        confirm(question, assume=yes)  # before anything is copied
+    plan = rehearsal.rehearse(cluster, after, Steps(), by_dump=by_dump)
+    if check:
+        document = {"postgres": cluster.project.spec.postgres, "plan": _document(plan)}
+        _say("\n".join(plan.lines()), document, as_json=as_json)
+        return
+    _print_plan(plan.lines())
+    confirm(question, assume=yes)
+    updates = yes or by_dump or not plan.extensions or typer.confirm("Update the extensions?", default=True, err=True)
+    _show(major.upgrade(plan.conversion, Steps(), update_extensions=updates), plan, as_json=as_json)
+
+
+def _back(cluster: "Cluster", begun: "Record | None", *, yes: bool, as_json: bool) -> None:
+    from haop.cli.output.console import Steps
+    from haop.upgrade import major
+    from haop.upgrade.record import Phase
+
+    if begun and begun.has_returned:
+        version = begun.before.postgres
+        _say(f"the cluster has returned to PostgreSQL {version} already", {"postgres": version}, as_json=as_json)
+        return
+    if not begun or begun.phase is Phase.FINISHING:
+        raise Refused("no data of an older version are kept", hint="see the state of the cluster: haop status")
+    if (lost := major.loss(cluster, begun)) and begun.phase is not Phase.RETURNING:
+        kept = f"the data of PostgreSQL {begun.after.postgres} are kept until haop upgrade --finish"
+        _print_plan([f"this loses {lost}", kept])
+        confirm(f"Return to PostgreSQL {begun.before.postgres}?", assume=yes)
+    _show(major.go_back(cluster.project, begun, Steps(), lost), as_json=as_json)
+
+
+def _finish(cluster: "Cluster", begun: "Record | None", *, yes: bool, as_json: bool) -> None:
+    from haop.cli.output.console import Steps
+    from haop.upgrade import major
+
+    if begun and not begun.is_settled:
+        raise Refused(f"{begun.summary} was interrupted", hint=begun.remedy)
+    if begun:
+        what = "with the writes that only they have" if begun.has_returned else "and with them the way back"
+        confirm(f"Delete the data of PostgreSQL {begun.unused.postgres}, {what}?", assume=yes)
+        major.finish(cluster, begun, Steps())
+    _say("no data of another version are kept", {"postgres": cluster.project.spec.postgres}, as_json=as_json)
+
+
+def _print_plan(lines: "Iterable[str]") -> None:
+    """With -q too: the question makes no sense without the plan."""
+    from haop.model.text import one_line
+
+    for line in lines:
+        typer.echo(f"  {one_line(line)}", err=True)
+
+
+def _document(plan: "Plan") -> dict[str, object]:
+    return {
+        "to": plan.conversion.new.project.spec.postgres,
+        "method": "dump" if plan.conversion.by_dump else "link",
+        "clone_seconds": round(plan.clone_seconds, 1),
+        "outage_seconds": round(plan.outage_seconds, 1),
+        "unreplicated_seconds": round(plan.unreplicated_seconds, 1),
+        "commits_wait": plan.commits_wait,
+        "disk_bytes": plan.disk_bytes,
+        "extensions": [*plan.extensions],
+        "warnings": [*plan.warnings],
+    }
+
+
+def _say(text: str, document: "Mapping[str, object]", *, as_json: bool) -> None:
+    from haop.cli.output.console import OUT, print_json
+
+    if as_json:
+        print_json({"schema": _SCHEMA, **document})
+    else:
+        OUT.print(text, soft_wrap=True)
+
+
+def _show(result: "Result", plan: "Plan | None" = None, *, as_json: bool) -> None:
+    from haop.cli.commands.cluster import show
+    from haop.cli.output.console import warn
+
+    version, seconds = result.cluster.project.spec.postgres, result.outage_seconds
+    for warning in result.warnings:
+        warn(warning, None)
+    document = {
+        "postgres": version,
+        "plan": _document(plan) if plan else None,
+        "outage_seconds": seconds and round(seconds, 1),
+        "warnings": [*result.warnings],
+    }
+    stopped = f"; writes were stopped for {seconds:.1f} s" if seconds else ""
+    _say(f"the cluster has PostgreSQL {version}{stopped}", document, as_json=as_json)
+    if not as_json:
+        show(result.cluster, result.assessment, as_json=False)

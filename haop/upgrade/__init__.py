@@ -1,0 +1,4 @@
+"""`haop upgrade`: another major version, after a rehearsal on a clone, with the old data as the way back.
+
+Begin with `major.py`; `rehearsal.py` makes its plan. `jobs.py` runs `templates/upgrade/` on a node's disk.
+"""

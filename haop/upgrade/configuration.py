@@ -1,0 +1,108 @@
+"""The keys of `haop.toml` that choose the programs. An upgrade changes their values, and no other byte."""
+
+import json
+import re
+import stat
+import tomllib
+from pathlib import Path
+
+from haop.cluster import Cluster
+from haop.errors import Refused
+from haop.features import sidecar_kinds
+from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
+from haop.model.config.table import SpecError
+from haop.project import CONFIG, Project
+from haop.system import state_file
+from haop.upgrade.record import Programs
+
+_OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+[\d.]*)?")
+_VALUE = r"""("[^"\n]*"|'[^'\n]*'|\d+)"""
+
+
+def current(spec: ClusterSpec) -> Programs:
+    return Programs(spec.postgres, spec.compose.image, spec.local.bindir)
+
+
+def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | None) -> Programs:
+    """The programs of the new version: those that the operator names, or the same kind as before.
+
+    Raises:
+        Refused: the version is not newer or not supported, or haop cannot tell its image.
+    """
+    if version not in POSTGRES_VERSIONS:
+        known = f"{min(POSTGRES_VERSIONS)} to {max(POSTGRES_VERSIONS)}"
+        raise Refused(f"this haop does not know PostgreSQL {version}", hint=f"it runs {known}")
+    if version < spec.postgres:
+        hint = "to undo an upgrade: haop upgrade --back; otherwise copy the data with pg_dump"
+        raise Refused(f"the cluster has PostgreSQL {spec.postgres}, which is newer than {version}", hint=hint)
+    if not spec.deployment.in_containers:
+        if image:
+            raise Refused("--image: these nodes are processes", hint="name the folder of the new programs: --bindir")
+        return Programs(version, None, str(Path(bindir).expanduser().absolute()) if bindir else None)
+    if bindir:
+        raise Refused("--bindir: these nodes are containers", hint="name the new image: --image")
+    if image or not spec.compose.image:
+        return Programs(version, image, spec.local.bindir)
+    if official := _OFFICIAL.fullmatch(spec.compose.image):
+        return Programs(version, f"{official['name']}{version}{official['variant'] or ''}", spec.local.bindir)
+    hint = f"name its successor, with the same extensions: haop upgrade --to {version} --image IMAGE"
+    raise Refused(f"the nodes run the image {spec.compose.image}", hint=hint)
+
+
+def cluster_with(project: Project, programs: Programs) -> Cluster:
+    """The cluster as it is with these programs; `haop.toml` does not change.
+
+    Raises:
+        Refused: `haop.toml` cannot be edited, or would not be valid.
+    """
+    document = tomllib.loads(edited(_read(project), programs).removeprefix("\ufeff"))
+    try:
+        return Cluster.of(Project(project.root, ClusterSpec.from_toml(document, sidecar_kinds())))
+    except SpecError as error:
+        raise Refused(f"with PostgreSQL {programs.postgres}: {error}") from error
+
+
+def write(project: Project, programs: Programs) -> None:
+    """Put these programs into `haop.toml`, atomically."""
+    path, text = (project.root / CONFIG).resolve(), _read(project)
+    if (changed := edited(text, programs)) != text:
+        state_file.replace(path, changed.encode(), mode=stat.S_IMODE(path.stat().st_mode))
+
+
+def edited(text: str, programs: Programs) -> str:
+    """The text of a `haop.toml` with these programs. Pure.
+
+    Raises:
+        Refused: a key is written in a way that this function cannot change.
+    """
+    keys = {("cluster", "postgres"): programs.postgres, ("compose", "image"): programs.image}
+    for (table, key), value in {**keys, ("local", "bindir"): programs.bindir}.items():
+        expected = tomllib.loads(text.removeprefix("\ufeff"))
+        if expected.get(table, {}).pop(key, None) == value:
+            continue
+        if value is not None:
+            expected.setdefault(table, {})[key] = value
+        text = _with_key(text, table, key, value)
+        try:
+            is_right = tomllib.loads(text.removeprefix("\ufeff")) == expected
+        except tomllib.TOMLDecodeError:
+            is_right = False
+        if not is_right:
+            hint = f"write it on a line of its own, below [{table}]"
+            raise Refused(f"haop cannot change {table}.{key} in {CONFIG}", hint=hint)
+    return text
+
+
+def _with_key(text: str, table: str, key: str, value: str | int | None) -> str:
+    newline, written = "\r\n" if "\r\n" in text else "\n", json.dumps(value, ensure_ascii=False)
+    if not (section := re.search(rf"(?ms)^\ufeff?[ \t]*\[{table}\][^\n]*\n(.*?)(?=^[ \t]*\[|\Z)", text)):
+        return f"{text}{newline}[{table}]{newline}{key} = {written}{newline}"
+    begin, end = section.span(1)
+    if not (line := re.search(rf"(?m)^[ \t]*{key}[ \t]*=[ \t]*{_VALUE}[^\n]*\n?", section[1])):
+        return f"{text[:begin]}{key} = {written}{newline}{text[begin:]}"
+    first, last = line.span(0 if value is None else 1)
+    return f"{text[:begin]}{section[1][:first]}{'' if value is None else written}{section[1][last:]}{text[end:]}"
+
+
+def _read(project: Project) -> str:
+    return (project.root / CONFIG).read_bytes().decode()

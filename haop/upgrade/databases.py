@@ -1,0 +1,167 @@
+"""The SQL of an upgrade: what the primary has before, and what each database needs afterwards."""
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, replace
+
+from haop.cluster import Cluster
+from haop.errors import ConnectionFailed, NoPrimary
+from haop.postgres.connection import BoundedConnection, connected, query
+
+_LONG_SECONDS = 24 * 3600.0  # a statement that takes as long as the data are large
+_PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-provider=builtin", "--builtin-locale")}
+
+
+@dataclass(frozen=True, slots=True)
+class Collation:
+    """A collation that a database uses."""
+
+    database: str
+    provider: str  # "c": the C library; "i": ICU
+    locale: str
+    version: str | None  # None: its provider names none
+    indexes: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Source:
+    """What an upgrade needs to know about the old cluster; see `sql/cluster.sql`."""
+
+    superuser: str
+    encoding: str
+    collate: str
+    ctype: str
+    provider: str
+    locale: str | None
+    has_checksums: bool
+    segment_bytes: int
+    bytes: int
+    settings: Mapping[str, str]
+    tablespaces: Sequence[str]
+    subscriptions: Sequence[str]
+    slots: Sequence[str]
+    closed: Sequence[str]  # databases that allow no connections
+    extensions: frozenset[tuple[str, str]]  # name and version
+    collations: Sequence[Collation]
+
+    @property
+    def initdb_options(self) -> tuple[str, ...]:
+        provider = _PROVIDERS.get(self.provider)
+        return (
+            f"--encoding={self.encoding}",
+            "--locale=C",
+            f"--lc-collate={self.collate}",
+            f"--lc-ctype={self.ctype}",
+            f"--wal-segsize={self.segment_bytes >> 20}",
+            *((provider[0], f"{provider[1]}={self.locale}") if provider else ()),
+        )
+
+    @property
+    def programs_query(self) -> str:
+        """The query for the other programs; `Offer` reads its answer."""
+        pairs = json.dumps([(each.provider, each.locale) for each in self.collations]).encode().hex()
+        return f"SET haop.collations = '{pairs}'; {query('upgrade/programs')}"
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """What other programs have of the things that a cluster uses."""
+
+    extensions: Mapping[str, str]  # their default versions
+    changed_collations: Sequence[tuple[Collation, str | None]]  # with the version there; "missing" if there is none
+
+    @classmethod
+    def parse(cls, source: Source, answer: str) -> "Offer":
+        found = json.loads(answer)
+        pairs = zip(source.collations, found["collations"], strict=True)
+        return cls(found["extensions"], [(each, version) for each, version in pairs if version != each.version])
+
+
+def examine(cluster: Cluster) -> Source:
+    """Ask the primary, in every database."""
+    extensions: set[tuple[str, str]] = set()
+    collations: list[Collation] = []
+    for database, link in each_database(cluster):
+        extensions.update(link.execute("SELECT extname::text, extversion FROM pg_extension"))
+        collations += [Collation(database, *row) for row in link.execute(query("upgrade/collations"))]
+    with primary(cluster) as link:
+        cursor = link.execute(query("upgrade/cluster"))
+        values = dict(zip((column.name for column in cursor.description or ()), cursor.fetchall()[0], strict=True))
+    return Source(**values, extensions=frozenset(extensions), collations=collations)
+
+
+def primary(cluster: Cluster, database: str = "postgres") -> AbstractContextManager[BoundedConnection]:
+    """A superuser's session on the primary.
+
+    Raises:
+        NoPrimary: there is none.
+    """
+    if not (node := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    return connected(node.endpoint, replace(cluster.accounts.admin, database=database), answer_seconds=_LONG_SECONDS)
+
+
+def names(cluster: Cluster) -> list[str]:
+    """The databases that allow connections."""
+    with primary(cluster) as link:
+        return [name for (name,) in link.execute("SELECT datname::text FROM pg_database WHERE datallowconn ORDER BY 1")]
+
+
+def each_database(cluster: Cluster) -> Iterator[tuple[str, BoundedConnection]]:
+    for name in names(cluster):
+        with primary(cluster, name) as link:
+            yield name, link
+
+
+def execute(cluster: Cluster, database: str, *statements: str) -> None:
+    """Run statements whose commits wait for no standby: there may be none yet.
+
+    Raises:
+        ConnectionFailed: with the server's error.
+    """
+    with primary(cluster, database) as link:
+        for statement in ("SET synchronous_commit = local", *statements):
+            link.execute(statement.encode())
+
+
+def analyse(cluster: Cluster, say: Callable[[str], None], *, rough: bool = False) -> list[str]:
+    """Make the planner's statistics; rough ones take the same time for any size. Returns warnings."""
+    warnings = []
+    for name in names(cluster):
+        say(name)
+        try:
+            execute(cluster, name, *(["SET default_statistics_target = 1"] if rough else []), "ANALYZE")
+        except ConnectionFailed as error:  # as of a function in an index
+            warnings.append(f"ANALYZE failed in the database {name}: {error.message}")
+    return warnings
+
+
+def update_extensions(cluster: Cluster, *, agreed: bool) -> list[str]:
+    """Update the extensions that have a newer version. Returns a warning for each that was not updated."""
+    due = [
+        (name, *row)
+        for name, link in each_database(cluster)
+        for row in link.execute(query("upgrade/extension_updates"))
+    ]
+    warnings = []
+    for database, extension, statement in due:
+        reason = f"as a superuser, in that database: {statement}"
+        try:
+            if agreed:
+                execute(cluster, database, statement)
+                continue
+        except ConnectionFailed as error:
+            reason = error.message
+        warnings.append(f"the extension {extension} of the database {database} is not updated; {reason}")
+    return warnings
+
+
+def written_rows(cluster: Cluster) -> list[tuple[str, int]]:
+    """The tables that the primary has written to since its statistics began, with the most rows first."""
+    found = [
+        (f"{table} of {name}", rows)
+        for name, link in each_database(cluster)
+        for table, rows in link.execute(query("upgrade/written"))
+    ]
+    return sorted(found, key=lambda pair: -pair[1])

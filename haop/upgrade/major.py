@@ -1,0 +1,265 @@
+"""The switch to another major version, the way back, and the deletion of the data that are no longer needed.
+
+A clone on the primary's disk follows the primary until that has shut down. The clone is converted, and becomes the
+node's data; the old data of all nodes are set aside. `record.py` has the phases, from which each function can resume.
+"""
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+
+from haop.backup import upgrade as backups
+from haop.backup.repository import local_time
+from haop.cluster import Cluster, trends
+from haop.cluster.feature import features, planned_stop, stop_features
+from haop.errors import HaopError, Refused
+from haop.model.server import Role
+from haop.model.service import State
+from haop.operations import render, status, up
+from haop.postgres import replication
+from haop.project import Project, guard_hold
+from haop.project.audit import audited
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+from haop.upgrade import configuration, databases, jobs, record
+from haop.upgrade.conversion import CLONE, Conversion
+from haop.upgrade.record import Phase, Programs, Record
+from haop.upgrade.rehearsal import whole_primary
+
+_START_SECONDS = 300.0
+_REPLAYED = """SELECT coalesce(bool_or(replay_lsn >= %s::pg_lsn), false), count(*)
+    FROM pg_stat_replication WHERE application_name = %s"""
+_NAMED_TABLES = 5
+
+
+@dataclass(slots=True)
+class Result:
+    """A cluster after an upgrade, or after the return from one."""
+
+    cluster: Cluster
+    assessment: status.Assessment
+    warnings: Sequence[str] = field(default_factory=list)
+    outage_seconds: float | None = None  # None: the command that stopped the writes was interrupted
+
+
+def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bool) -> Result:
+    """Switch to the new version, after a rehearsal.
+
+    Raises:
+        HaopError: a step failed. Until the new primary starts, the cluster returns to the old version by itself.
+    """
+    old, new = conversion.old, conversion.new
+    begun = Record(
+        phase=Phase.SWITCHING,
+        before=configuration.current(old.project.spec),
+        after=configuration.current(new.project.spec),
+        primary=conversion.node,
+        by_dump=conversion.by_dump,
+        update_extensions=update_extensions,
+    )
+    with audited(old.project, "upgrade", node=conversion.node) as outcome:
+        outcome.detail = f"from PostgreSQL {begun.before.postgres} to {begun.after.postgres}"
+        try:
+            stopped_at = _switch(conversion, begun, progress)
+        except BaseException as error:
+            if record.read(old.project):
+                go_back(old.project, begun, progress)
+            conversion.discard()
+            if not isinstance(error, HaopError):
+                raise
+            hint = f"the cluster has PostgreSQL {begun.before.postgres}, and all writes; correct that, then repeat it"
+            raise HaopError(f"the upgrade failed: {error.message}", hint=hint) from error
+        begun = replace(begun, started_at=SYSTEM_CLOCK.now().isoformat(timespec="seconds"))
+        begun = record.write(old.project, begun, Phase.STARTING)
+        _start_primary(new, begun, progress)
+        outage_seconds = SYSTEM_CLOCK.monotonic() - stopped_at
+        outcome.detail += f"; no primary for {outage_seconds:.1f} s"
+        return replace(_complete(new, begun, progress), outage_seconds=outage_seconds)
+
+
+def resume(project: Project, begun: Record, progress: Progress) -> Result:
+    """Complete an upgrade that was interrupted after the conversion."""
+    new = configuration.cluster_with(project, begun.after)
+    with audited(project, "upgrade", node=begun.primary) as outcome:
+        outcome.detail = f"completed {begun.summary}"
+        if begun.phase is Phase.STARTING:
+            _configure(new, begun.after, begun.primary, progress)
+            _start_primary(new, begun, progress)
+        else:
+            up.up(new, progress)
+        return _complete(new, begun, progress)
+
+
+def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
+    """Clone, stop the old nodes, convert. Returns the time at which writes stopped."""
+    old, new, node = conversion.old, conversion.new, conversion.node
+    with ExitStack() as running:
+        with guard_hold.release(old.project, "upgrade"), progress.step(f"clone {node}; the cluster serves") as say:
+            conversion.prepare()
+            with databases.primary(old) as link:  # the slot ends with the session, also if haop is killed
+                link.execute("SELECT pg_create_physical_replication_slot(%s, true, true)", [CLONE])
+                clone = running.enter_context(conversion.clone(say, final=True))
+                clone.until("following")
+                _catch_up(old)
+        if whole_primary(old) != node:
+            raise HaopError("the primary has changed meanwhile")
+        with progress.step("checkpoint; the clone catches up"):
+            record.write(old.project, begun, Phase.SWITCHING)
+            stop_features(old)
+            guard_hold.pause(old.project, None, guard_hold.DOWN)
+            convert = running.enter_context(conversion.convert(say, final=True))
+            convert.until("waiting")
+            _catch_up(old)
+        with planned_stop(old, force=True, cancellable=False) as note:
+            stopped_at = SYSTEM_CLOCK.monotonic()
+            with progress.step(f"stop {node}; the clone takes its last record"):
+                note("stopping", node)
+                old.engine.stop(node)
+                clone.until("cloned")
+            with progress.step("stop the standbys, and set their data aside"):
+                standbys = [each.name for each in old.project.spec.nodes if each.name != node]
+                _on_each(standbys, old.runtime.stop)
+                _on_each(standbys, lambda name: jobs.run(old, name, "set-aside"))
+            _configure(new, begun.after, node, progress)
+            with progress.step(f"convert the clone to PostgreSQL {begun.after.postgres}"):
+                convert.until("converted")
+    return stopped_at
+
+
+def _catch_up(cluster: Cluster) -> None:
+    """Write a checkpoint, which makes the shutdown quick, and wait until the clone has replayed it."""
+    with databases.primary(cluster) as link:
+        link.execute("CHECKPOINT")
+        position, seen_at = str(replication.write_token(link, "haop upgrade")), SYSTEM_CLOCK.monotonic()
+
+        def has_replayed() -> bool:
+            nonlocal seen_at
+            done, connected = link.execute(_REPLAYED, [position, CLONE]).fetchall()[0]
+            seen_at = SYSTEM_CLOCK.monotonic() if connected else seen_at
+            if SYSTEM_CLOCK.monotonic() - seen_at > _START_SECONDS:
+                raise HaopError("the clone does not follow the primary")
+            return bool(done)
+
+        wait_until(has_replayed, deadline=float("inf"), pause=0.02, waiting_for="the clone to catch up")
+
+
+def _configure(cluster: Cluster, programs: Programs, primary: str, progress: Progress) -> None:
+    """Give `haop.toml`, `stack/` and the primary's container these programs. No node runs."""
+    configuration.write(cluster.project, programs)
+    render.write(cluster.project, cluster.stack())
+    cluster.runtime.create({primary: cluster.engine.services()[primary]}, progress.step)
+    trends.forget(cluster.project)
+    for feature in features():
+        feature.forget_timelines(cluster)
+
+
+def _start_primary(cluster: Cluster, begun: Record, progress: Progress) -> None:
+    name = begun.primary
+
+    def accepts_writes() -> bool:
+        observed = cluster.engine.observe(frozenset(each.name for each in cluster.project.spec.nodes) - {name})
+        if observed.node(name).service.state in {State.STOPPED, State.ABSENT}:
+            raise HaopError(f"{name} does not start", hint=f"see why: haop logs --node {name}; {begun.remedy}")
+        return observed.primary is not None
+
+    with progress.step(f"start {name} with PostgreSQL {cluster.project.spec.postgres}"):
+        cluster.runtime.start(cluster.engine.services()[name])
+        wait_until(
+            accepts_writes, deadline=_START_SECONDS, pause=0.02, waiting_for=f"{name} to start", hint=begun.remedy
+        )
+
+
+def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
+    """Everything after the new primary's start."""
+    if begun.phase is Phase.STARTING:
+        with progress.step("make rough statistics") as say:
+            databases.analyse(new, say, rough=True)
+        backups.switch_history(new, progress)
+        begun = record.write(new.project, begun, Phase.SERVING)
+        jobs.run(new, begun.primary, "discard")
+        up.up(new, progress)
+    with guard_hold.release(new.project, "upgrade"):
+        with progress.step("update extensions" if begun.update_extensions else "look for outdated extensions"):
+            warnings = databases.update_extensions(new, agreed=begun.update_extensions)
+        with progress.step("make statistics") as say:
+            warnings += databases.analyse(new, say)
+        backups.take_first_backup(new, progress)
+    record.write(new.project, begun, Phase.DONE)
+    return Result(new, status.observe(new), warnings)
+
+
+def loss(cluster: Cluster, begun: Record) -> str | None:
+    """The writes that a return to the old version would lose; None if the new version has never run."""
+    if not begun.started_at:
+        return None
+    since = f"every write since {local_time(datetime.fromisoformat(begun.started_at))}"
+    if cluster.project.spec.postgres != begun.after.postgres or not cluster.engine.observe().primary:
+        return since
+    if not (tables := databases.written_rows(cluster)):
+        return f"{since}; the primary has counted no changed rows"
+    named = ", ".join(f"{rows} in {table}" for table, rows in tables[:_NAMED_TABLES])
+    more = f", and others in {len(tables) - _NAMED_TABLES} tables" if len(tables) > _NAMED_TABLES else ""
+    return f"{since}; the primary has counted these changed rows: {named}{more}"
+
+
+def go_back(project: Project, begun: Record, progress: Progress, lost: str | None = None) -> Result:
+    """Start the old version on its data. If the new one has run, its data are kept.
+
+    Raises:
+        Refused: the old programs or the old primary are gone.
+    """
+    old, new = (configuration.cluster_with(project, each) for each in (begun.before, begun.after))
+    nodes = [node.name for node in project.spec.nodes]
+    if begun.primary not in nodes:
+        raise Refused(f"{begun.primary} had the old primary's data, and is not in haop.toml", hint="add it again")
+    old.runtime.check_programs(old.settings(), progress.step)
+    with audited(project, "upgrade --back", node=begun.primary) as outcome:
+        outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
+        begun = record.write(project, begun, Phase.RETURNING)
+        stop_features(old)
+        guard_hold.pause(project, None, guard_hold.DOWN)
+        with planned_stop(new, force=True, cancellable=False) as note:
+            with progress.step(f"put the data of PostgreSQL {begun.before.postgres} back"):
+                if begun.started_at:
+                    _stop_nodes(new, note)
+                _on_each(nodes, lambda name: jobs.run(new, name, "set-aside"))
+                _on_each(nodes, lambda name: jobs.run(old, name, "put-back"), at_once=False)
+            _configure(old, begun.before, begun.primary, progress)
+            _start_primary(old, begun, progress)
+        backups.switch_history(old, progress)
+        if begun.started_at:
+            record.write(project, replace(begun, has_returned=True), Phase.DONE)
+        else:
+            jobs.run(old, begun.primary, "discard", str(begun.after.postgres))
+            record.clear(project)
+        return Result(old, up.up(old, progress))
+
+
+def _stop_nodes(cluster: Cluster, note: Callable[[str, str], None]) -> None:
+    """Stop the primary, then the other nodes."""
+    names = [node.name for node in cluster.project.spec.nodes]
+    running = [name for name in names if cluster.runtime.state(name).state in {State.RUNNING, State.PAUSED}]
+    for name in [name for name in running if cluster.engine.role_on_disk(name) is Role.PRIMARY]:
+        note("stopping", name)
+        cluster.engine.stop(name)
+    _on_each(names, cluster.runtime.stop)
+
+
+def finish(cluster: Cluster, begun: Record, progress: Progress) -> None:
+    """Delete the data of the version that does not run."""
+    version = begun.unused.postgres
+    with audited(cluster.project, "upgrade --finish") as outcome, guard_hold.release(cluster.project, "upgrade"):
+        outcome.detail = f"deleted the data of PostgreSQL {version}"
+        begun = record.write(cluster.project, begun, Phase.FINISHING)
+        for node in cluster.project.spec.nodes:
+            with progress.step(f"delete the data of PostgreSQL {version} on {node.name}"):
+                jobs.run(cluster, node.name, "discard", str(version))
+        record.clear(cluster.project)
+
+
+def _on_each(nodes: Sequence[str], action: Callable[[str], object], *, at_once: bool = True) -> None:
+    with ThreadPoolExecutor(None if at_once else 1, thread_name_prefix="upgrade") as pool:
+        list(pool.map(action, nodes))

@@ -1,0 +1,200 @@
+"""The plan of a major upgrade: the checks, and the whole conversion on a clone while the cluster serves."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from haop.cluster import Cluster, limits
+from haop.errors import NoPrimary, Refused
+from haop.model.config.endpoint import WAIT_SECONDS
+from haop.model.text import elapsed_seconds, size
+from haop.project import guard_hold, intent
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.upgrade import configuration, databases
+from haop.upgrade.conversion import Conversion
+from haop.upgrade.databases import Offer, Source
+from haop.upgrade.jobs import StepFailed
+from haop.upgrade.record import Programs
+
+# What a rehearsal lacks: the stop of the old primary and the start of the new one.
+_RESTART_SECONDS, _CONTAINER_RESTART_SECONDS = 1.0, 3.0
+_WAL_BYTES = 2**26  # that each copy has at least
+_HEADROOM = 1.1
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """What a rehearsal has found."""
+
+    conversion: Conversion
+    outage_seconds: float
+    clone_seconds: float
+    disk_bytes: int  # more than the cluster takes now, until `haop upgrade --finish`
+    extensions: Sequence[str]  # that have another version afterwards, or after an update
+    warnings: Sequence[str]
+
+    @property
+    def unreplicated_seconds(self) -> float:
+        """The time without a standby."""
+        return self.clone_seconds + _restart_seconds(self.conversion.old)
+
+    @property
+    def commits_wait(self) -> bool:
+        """Whether commits wait for the first standby."""
+        return self.conversion.old.project.spec.sync_strict
+
+    def lines(self) -> Iterator[str]:
+        conversion, spec = self.conversion, self.conversion.old.project.spec
+        method = "pg_dumpall" if conversion.by_dump else "pg_upgrade --link"
+        yield f"the rehearsal passed: PostgreSQL {spec.postgres} to {conversion.new.project.spec.postgres} by {method}"
+        yield f"first a new clone ({size(conversion.source.bytes)}) takes {_about(self.clone_seconds)}"
+        clients = f"; clients of the endpoint wait up to {WAIT_SECONDS} s" if spec.endpoint else ""
+        yield f"then reads and writes stop for {_about(self.outage_seconds)}{clients}"
+        if self.commits_wait:
+            yield f"commits wait {_about(self.unreplicated_seconds)} longer, for the first standby (sync_strict)"
+        else:
+            yield f"then there is no standby and no failover for {_about(self.unreplicated_seconds)}"
+        yield f"it takes {size(self.disk_bytes)} of disk: the old data are kept until haop upgrade --finish"
+        if self.extensions:
+            yield f"extensions with a newer version: {', '.join(self.extensions)}"
+        yield from self.warnings
+
+
+def rehearse(old: Cluster, after: Programs, progress: Progress, *, by_dump: bool) -> Plan:
+    """Convert a clone of the primary, and delete it. The guard stays active.
+
+    Raises:
+        Refused: the upgrade would fail; nothing was changed.
+        NoPrimary: the cluster is not whole.
+    """
+    new, node = configuration.cluster_with(old.project, after), whole_primary(old)
+    with guard_hold.release(old.project, "upgrade"):
+        new.runtime.check_programs(new.settings(), progress.step)
+        source = databases.examine(old)
+        _require_convertible(old, new, source)
+        conversion = Conversion(old=old, new=new, node=node, source=source, by_dump=by_dump)
+        disk_bytes = _require_disk(conversion)
+        try:
+            with progress.step(f"examine PostgreSQL {after.postgres}"):
+                offer = conversion.prepare()
+                _require_same_contents(conversion, offer)
+            clone_seconds, convert_seconds = _timed(conversion, progress)
+        except StepFailed as error:
+            hint = "correct that, then repeat it" if by_dump else f"correct that; or try: {_by_dump(after.postgres)}"
+            raise Refused(f"the rehearsal failed; the cluster is unchanged: {error.message}", hint=hint) from error
+        finally:
+            conversion.discard()
+    newer = ((name, version, offer.extensions[name]) for name, version in sorted(source.extensions))
+    return Plan(
+        conversion=conversion,
+        outage_seconds=convert_seconds + _restart_seconds(old),
+        clone_seconds=clone_seconds,
+        disk_bytes=disk_bytes,
+        extensions=[f"{name} {version} to {there}" for name, version, there in newer if version != there],
+        warnings=[*_left_behind(conversion)],
+    )
+
+
+def whole_primary(cluster: Cluster) -> str:
+    """The primary, if every other node streams from it.
+
+    Raises:
+        NoPrimary: there is none.
+        Refused: a node does not stream, or a command was interrupted.
+    """
+    observed = cluster.engine.observe()
+    if not observed.primary:
+        raise NoPrimary("an upgrade needs a running primary", hint="haop up")
+    if missing := [
+        node.name for node in observed.nodes if node is not observed.primary and not observed.streams(node.name)
+    ]:
+        raise Refused(f"an upgrade needs every node, but {', '.join(missing)} does not stream", hint="haop status")
+    if begun := intent.read(cluster.project):
+        raise Refused(f"interrupted: {begun.summary}", hint=begun.remedy)
+    return observed.primary.name
+
+
+def _timed(conversion: Conversion, progress: Progress) -> tuple[float, float]:
+    """The seconds of the clone, and those of its conversion."""
+    begun = SYSTEM_CLOCK.monotonic()
+    with progress.step("rehearse the upgrade on a clone") as say, conversion.clone(say, final=False) as clone:
+        clone.until("cloned")
+        clone_seconds = SYSTEM_CLOCK.monotonic() - begun
+        with conversion.convert(say, final=False) as convert:
+            convert.until("waiting")
+            begun = SYSTEM_CLOCK.monotonic()
+            convert.until("converted")
+            convert_seconds = SYSTEM_CLOCK.monotonic() - begun
+            convert.until()
+    return clone_seconds, convert_seconds
+
+
+def _require_convertible(old: Cluster, new: Cluster, source: Source) -> None:
+    if old.runtime.tls != new.runtime.tls:
+        which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
+        hint = "name a build like the old one: --bindir; or copy the data into a new cluster with pg_dump"
+        raise Refused(f"the programs of PostgreSQL {new.project.spec.postgres} have {which}", hint=hint)
+    if source.tablespaces:
+        hint = "move its tables and indexes: ALTER TABLE ALL IN TABLESPACE ... SET TABLESPACE pg_default; then drop it"
+        raise Refused(f"a clone on the same disk would overwrite the tablespace {source.tablespaces[0]}", hint=hint)
+    if source.closed:  # pg_dumpall would leave it out without a word
+        hint = "drop it, or open it: ALTER DATABASE ... ALLOW_CONNECTIONS true"
+        raise Refused(f"the database {source.closed[0]} allows no connections, so it cannot be copied", hint=hint)
+
+
+def _require_disk(conversion: Conversion) -> int:
+    """Each node gets a copy beside its old data; a dump is restored beside the clone. Returns the bytes of all."""
+    cluster, total = conversion.old, 0
+    copy = int(conversion.source.bytes * _HEADROOM) + _WAL_BYTES
+    disks = {node.name: cluster.runtime.disk(node.name) for node in cluster.project.spec.nodes}
+    for nodes, disk in limits.distinct_disks(cluster.project.spec, disks):
+        needed = copy * max(len(nodes), 2 if conversion.by_dump and conversion.node in nodes else 1)
+        if disk.size_bytes and disk.free_bytes < needed:
+            raise Refused(
+                f"the upgrade needs {size(needed)} on the disk of {', '.join(nodes)}; {size(disk.free_bytes)} are free",
+                hint="free disk space, or enlarge the disk",
+            )
+        total += needed
+    return total
+
+
+def _require_same_contents(conversion: Conversion, offer: Offer) -> None:
+    """Refuse programs that lack an extension or a collation, or for which the indexes are sorted wrongly."""
+    version = conversion.new.project.spec.postgres
+    if missing := sorted({name for name, _ in conversion.source.extensions} - {*offer.extensions}):
+        option = "name an image that has it: --image" if conversion.old.deployment.in_containers else "install it"
+        raise Refused(
+            f"PostgreSQL {version} lacks the extension {', '.join(missing)}", hint=f"{option}; or DROP EXTENSION"
+        )
+    for collation, there in offer.changed_collations:
+        subject = f"the collation {collation.locale} of the database {collation.database}"
+        if there == "missing":
+            raise Refused(f"PostgreSQL {version} lacks {subject}", hint="choose programs on a system that has it")
+        if not conversion.by_dump:
+            raise Refused(
+                f"{subject} changes its version from {collation.version or 'none'} to {there or 'none'}: "
+                "indexes on text would be wrong",
+                hint=f"choose programs on the same system as the old ones; or: {_by_dump(version)}",
+            )
+
+
+def _left_behind(conversion: Conversion) -> Iterator[str]:
+    spec = conversion.old.project.spec
+    own = {*(node.slot for node in spec.nodes), *(slot for each in spec.sidecars.values() for slot in each.slots)}
+    for slot in (slot for slot in conversion.source.slots if slot not in own):
+        yield f"the replication slot {slot} is not carried over: its reader must begin again"
+    if conversion.by_dump or spec.postgres < 17:  # later versions of pg_upgrade keep their state
+        for name in conversion.source.subscriptions:
+            yield f"the subscription {name} is disabled afterwards, and has lost its position and its tables' state"
+
+
+def _restart_seconds(cluster: Cluster) -> float:
+    return _CONTAINER_RESTART_SECONDS if cluster.deployment.in_containers else _RESTART_SECONDS
+
+
+def _about(seconds: float) -> str:
+    return f"about {elapsed_seconds(max(1, round(seconds)))}"
+
+
+def _by_dump(version: int) -> str:
+    return f"haop upgrade --to {version} --by-dump"

@@ -1,0 +1,92 @@
+# --- The clone of the primary, on the primary's disk.
+
+conninfo() {
+    printf '%s passfile=%s connect_timeout=10' "$HAOP_PRIMARY" "$(quoted "$private/passfile")"
+    HAOP_SECRETS=$private auth_options
+}
+
+base_backup() {
+    for name in passfile ca.crt; do
+        if [ -f "$HAOP_SECRETS/$name" ]; then cat "$HAOP_SECRETS/$name" >"$private/$name"; own "$private/$name"; fi
+    done
+    mkdir "$old"
+    own "$old"
+    progress 'copy the data'
+    as_postgres "${bin}pg_basebackup" -D "$old" -X stream -c fast -w --no-sync --no-manifest -d "$(conninfo)" \
+        2>"$private/why" || fail 'the primary cannot be cloned' "$private/why"
+    : >"$old/postgresql.conf"
+    : >"$old/postgresql.auto.conf"
+}
+
+# Follows the primary until haop has shut it down, and the clone has replayed its last record.
+follow() {
+    isolate "$old" "$private"
+    {
+        printf '%s\n' "$HAOP_SETTINGS"  # again: a standby needs the primary's limits
+        setting primary_conninfo "$(conninfo)"
+        setting wal_receiver_create_temp_slot on
+    } >>"$old/postgresql.auto.conf"
+    : >"$old/standby.signal"
+    own "$old/standby.signal"
+    start_server "$old" 'the clone does not start'
+    flush "$old"
+    echo following
+    await_file converting
+    until [ "$(control_value "$PGDATA" 'Database cluster state' 2>/dev/null)" = 'shut down' ]; do sleep 0.02; done
+    last=$(control_value "$PGDATA" 'Latest checkpoint location')
+    tries=0
+    until [ "$(sql -c "SELECT pg_last_wal_replay_lsn() > '$last'")" = t ]; do
+        tries=$((tries + 1))
+        if [ "$tries" -gt 1000 ]; then fail "the clone has not replayed the primary's last record, at $last" "$private/log"; fi
+        sleep 0.02
+    done
+    stop_server
+    rm "$old/standby.signal"
+    : >"$old/postgresql.auto.conf"
+}
+
+# Unlogged tables are not in the WAL. The primary has written them out when it shut down.
+copy_unlogged() {
+    (cd "$PGDATA" && find base -name '*_init') | while read -r fork; do
+        table=$PGDATA/${fork%_init}
+        for file in "$table" "$table".* "$table"_fsm* "$table"_vm*; do
+            if [ -f "$file" ]; then cp -p "$file" "$old/${fork%/*}/"; fi
+        done
+    done
+}
+
+require_same_end() {  # the primary's data directory
+    if [ "$(control_value "$1" 'Database cluster state') $(control_value "$1" 'Latest checkpoint location')" != "shut down $last" ]; then
+        fail 'the old primary was started again'
+    fi
+}
+
+keep_settings() {  # those of ALTER SYSTEM and of the image
+    grep -Ev '^(primary_conninfo|primary_slot_name|synchronous_standby_names|haop[.]before_)' "$PGDATA/postgresql.auto.conf" \
+        >"$work/postgresql.auto.conf" || true
+    if [ -f "$PGDATA/haop-image.conf" ]; then cp "$PGDATA/haop-image.conf" "$work/"; fi
+}
+
+clone() {  # method, whether it is final
+    base_backup
+    if [ "${2:-}" ]; then follow; fi
+    socket=$private
+    if [ "$in_container" ]; then socket=$work/sockets; mkdir "$socket"; own "$socket"; fi
+    ln -s "$socket" "$work/socket"
+    isolate "$old" "$socket"
+    progress 'end the recovery of the clone'
+    as_postgres "${bin}postgres" --single -D "$old" postgres </dev/null >"$private/why" 2>&1 ||
+        fail 'the clone cannot be recovered' "$private/why"
+    if [ "$(ls "$old/pg_twophase")" ]; then fail 'there are prepared transactions: commit them, or roll them back'; fi
+    keep_settings
+    if [ "${2:-}" ]; then
+        copy_unlogged
+        if [ "$in_container" ] && command -v flock >/dev/null; then flock "$PGDATA.lock" true; fi  # its last process exits
+        set_aside
+        require_same_end "$aside/data"
+    fi
+    if [ "$1" = dump ]; then start_server "$old" 'the clone does not start'; fi
+    : >"$work/cloned"
+    echo cloned
+    if [ "$1" = dump ]; then await_file never; fi
+}
