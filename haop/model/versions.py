@@ -27,6 +27,7 @@ class Version:
     checkpointer_view: bool = False  # pg_stat_checkpointer; before, pg_stat_bgwriter counts checkpoints
     failover_slots: bool = False  # standbys can synchronise logical slots
     incremental_backups: bool = False
+    keeps_subscriptions: bool = False  # pg_upgrade from this version keeps their state
     login_triggers: bool = False  # and the setting event_triggers, which turns them off
     transaction_timeout: bool = False
     combines_by_links: bool = False  # pg_combinebackup --link
@@ -54,6 +55,7 @@ _17 = replace(
     checkpointer_view=True,
     failover_slots=True,
     incremental_backups=True,
+    keeps_subscriptions=True,
     login_triggers=True,
     transaction_timeout=True,
 )

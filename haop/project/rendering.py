@@ -181,7 +181,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
 
 def script(name: str, spec: ClusterSpec) -> str:
     """A script that haop runs itself, and that is not in `stack/`."""
-    return _rendered([name], {"postgres": spec.postgres, "container": spec.deployment.in_containers})[name]
+    return _rendered([name], {"version": VERSIONS[spec.postgres], "container": spec.deployment.in_containers})[name]
 
 
 def unit(values: Mapping[str, object]) -> str:

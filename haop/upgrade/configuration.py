@@ -9,8 +9,9 @@ from pathlib import Path
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.features import sidecar_kinds
-from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
+from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
+from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
 from haop.project import CONFIG, Project
 from haop.system import state_file
 from haop.upgrade.record import Programs
@@ -30,8 +31,7 @@ def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | Non
         Refused: the version is not newer or not supported, or haop cannot tell its image.
     """
     if version not in POSTGRES_VERSIONS:
-        known = f"{min(POSTGRES_VERSIONS)} to {max(POSTGRES_VERSIONS)}"
-        raise Refused(f"this haop does not know PostgreSQL {version}", hint=f"it runs {known}")
+        raise Refused(f"this haop does not know PostgreSQL {version}", hint=f"it runs {SUPPORTED}")
     if version < spec.postgres:
         hint = "to undo an upgrade: haop upgrade --back; otherwise copy the data with pg_dump"
         raise Refused(f"the cluster has PostgreSQL {spec.postgres}, which is newer than {version}", hint=hint)

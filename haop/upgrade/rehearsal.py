@@ -7,6 +7,7 @@ from haop.cluster import Cluster, limits
 from haop.errors import NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
 from haop.model.text import elapsed_seconds, size
+from haop.model.versions import VERSIONS
 from haop.project import guard_hold, intent
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -183,7 +184,7 @@ def _left_behind(conversion: Conversion) -> Iterator[str]:
     own = {*(node.slot for node in spec.nodes), *(slot for each in spec.sidecars.values() for slot in each.slots)}
     for slot in (slot for slot in conversion.source.slots if slot not in own):
         yield f"the replication slot {slot} is not carried over: its reader must begin again"
-    if conversion.by_dump or spec.postgres < 17:  # later versions of pg_upgrade keep their state
+    if conversion.by_dump or not VERSIONS[spec.postgres].keeps_subscriptions:
         for name in conversion.source.subscriptions:
             yield f"the subscription {name} is disabled afterwards, and has lost its position and its tables' state"
 

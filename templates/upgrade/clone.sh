@@ -20,7 +20,7 @@ base_backup() {
 
 # Follows the primary until haop has shut it down, and the clone has replayed its last record.
 follow() {
-    isolate "$old" "$private"
+    isolate "$old"
     {
         printf '%s\n' "$HAOP_SETTINGS"  # again: a standby needs the primary's limits
         setting primary_conninfo "$(conninfo)"
@@ -67,13 +67,19 @@ keep_settings() {  # those of ALTER SYSTEM and of the image
     if [ -f "$PGDATA/haop-image.conf" ]; then cp "$PGDATA/haop-image.conf" "$work/"; fi
 }
 
+# With the old pg_dumpall: a minor release may store something that an earlier release of a later version does not know.
+dump() {
+    exec 7>"$work/dump"
+    if as_postgres "${bin}pg_dumpall" --quote-all-identifiers -w -h "$private" -U "$HAOP_SUPERUSER" >&7 2>"$work/dump.errors"; then
+        : >"$work/dumped"
+    fi
+    exec 7>&-
+}
+
 clone() {  # method, whether it is final
     base_backup
     if [ "${2:-}" ]; then follow; fi
-    socket=$private
-    if [ "$in_container" ]; then socket=$work/sockets; mkdir "$socket"; own "$socket"; fi
-    ln -s "$socket" "$work/socket"
-    isolate "$old" "$socket"
+    isolate "$old"
     progress 'end the recovery of the clone'
     as_postgres "${bin}postgres" --single -D "$old" postgres </dev/null >"$private/why" 2>&1 ||
         fail 'the clone cannot be recovered' "$private/why"
@@ -85,8 +91,8 @@ clone() {  # method, whether it is final
         set_aside
         require_same_end "$aside/data"
     fi
-    if [ "$1" = dump ]; then start_server "$old" 'the clone does not start'; fi
+    if [ "$1" = dump ]; then start_server "$old" 'the clone does not start'; mkfifo "$work/dump"; fi
     : >"$work/cloned"
     echo cloned
-    if [ "$1" = dump ]; then await_file never; fi
+    if [ "$1" = dump ]; then dump; fi
 }

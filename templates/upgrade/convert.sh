@@ -12,7 +12,7 @@ prepare() {  # method, options of initdb
     own "$new"
     as_postgres "${bin}initdb" -D "$new" -U "$HAOP_SUPERUSER" --auth=reject --no-sync "$@" >/dev/null 2>"$private/why" ||
         fail 'initdb fails with the encoding and the locale of the old cluster' "$private/why"
-    isolate "$new" "$private"
+    isolate "$new"
     start_server "$new" "PostgreSQL $major does not start with the cluster's libraries and limits"
     sql -c "$HAOP_QUERY" >"$private/answer" 2>"$private/why" || fail "PostgreSQL $major cannot be examined" "$private/why"
     stop_server
@@ -23,41 +23,42 @@ by_link() {
     use_old_libraries
     if [ "$in_container" ] && [ "$(find "$old" -maxdepth 0 ! -user postgres)" ]; then chown -Rh postgres:postgres "$old"; fi
     progress 'pg_upgrade --link'
+    served=$new also_served=$old
     if as_postgres "${bin}pg_upgrade" --link --no-sync --jobs "$(getconf _NPROCESSORS_ONLN || echo 1)" -U "$HAOP_SUPERUSER" \
         --socketdir "$private" -b "$(readlink "$work/bin")" -d "$old" -D "$new" >"$private/output" 2>&1; then
+        served='' also_served=''
         return
     fi
     {
-        sed -E '1,/(fatal|\*failure\*)$/d; /^(Consult the last|the probable cause|Failure, exiting)/d' "$private/output" | grep . ||
-            tail -n 5 "$private/output"
+        sed -E '1,/(fatal|\*failure\*)$/d; /^(Consult the last|the probable cause|Failure, exiting|child process|\*failure)/d' \
+            "$private/output"
         find "$new/pg_upgrade_output.d" -name '*.txt' -exec head -n 8 {} \;
         find "$new/pg_upgrade_output.d" -name 'pg_upgrade_dump_*.log' -exec grep -h -e 'pg_restore: error' -e 'pg_dump: error' {} + |
-            head -n 3
+            grep -v 'terminating connection' | head -n 3
     } >"$private/why" 2>/dev/null || true
+    if ! grep -q . "$private/why"; then tail -n 5 "$private/output" >"$private/why"; fi
     fail 'pg_upgrade fails' "$private/why"
 }
 
 without_superuser() {  # copies a dump, without the creation of the role that initdb has created
-    statement=$(sql -c "SELECT format('CREATE ROLE %I;', current_user)" </dev/null)
+    statement="CREATE ROLE \"$(printf '%s' "$HAOP_SUPERUSER" | sed 's/"/""/g')\";"
     while IFS= read -r line && [ "$line" != "$statement" ]; do printf '%s\n' "$line"; done
     cat
 }
 
 by_dump() {
-    socket=$(readlink "$work/socket")
-    own "$socket"
     start_server "$new" "PostgreSQL $major does not start"
     progress 'pg_dumpall and psql'
-    { as_postgres "${bin}pg_dumpall" -w -h "$socket" -U "$HAOP_SUPERUSER" 2>"$private/dump" && : >"$private/dumped"; } |
-        without_superuser | sql -v VERBOSITY=terse >/dev/null 2>"$private/why" || fail 'the dump cannot be restored' "$private/why"
-    if [ ! -e "$private/dumped" ]; then fail 'pg_dumpall fails' "$private/dump"; fi
+    without_superuser <"$work/dump" | sql -v VERBOSITY=terse >/dev/null 2>"$private/why" ||
+        fail 'the dump cannot be restored' "$private/why"
+    if [ ! -e "$work/dumped" ]; then fail 'pg_dumpall fails' "$work/dump.errors"; fi
     stop_server
     rm -f "$new/pg_stat/pgstat.stat"  # `haop upgrade --back` counts the rows that were written since
 }
 
 try_settings() {
     { sed '/^include /d' "$work/haop-image.conf" 2>/dev/null || true; cat "$work/postgresql.auto.conf"; } >"$new/postgresql.auto.conf"
-    isolate "$new" "$private"
+    isolate "$new"
     start_server "$new" "PostgreSQL $major does not start with the settings of ALTER SYSTEM and of the image"
     stop_server
 }
@@ -71,15 +72,13 @@ activate() {
 
 convert() {  # method, whether it is final
     : >"$new/postgresql.auto.conf"
-    isolate "$new" "$private"
+    isolate "$new"
     if [ "${2:-}" ]; then flush "$old"; fi  # so that little is left to flush while writes are stopped
     : >"$work/converting"
     echo waiting
     await_file cloned
     if [ "${2:-}" ]; then record_identity "$new"; fi
-    served=$new
     "by_$1"
-    served=
     if [ "${2:-}" ]; then activate; fi
     echo converted
     if [ -z "${2:-}" ]; then try_settings; fi

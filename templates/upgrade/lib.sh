@@ -5,7 +5,7 @@ work=$HAOP_VOLUME/upgrade
 old=$work/old
 new=$work/new
 private=$(mktemp -d /tmp/haop.XXXXXX)  # a socket's path has at most 107 bytes
-served=  # the data directory on which this step runs a server
+served='' also_served=''  # the data directories on which this step runs a server
 
 progress() { echo "haop: $1" >&2; }
 
@@ -32,12 +32,12 @@ control_value() {  # data directory, label of pg_controldata
 setting() { printf "%s = '%s'\n" "$1" "$(printf '%s' "$2" | sed "s/['\\\\]/&&/g")"; }  # name, value
 
 # Settings of a server that only this script can reach, and that runs no job, subscription or archive_command.
-isolate() {  # data directory, folder of the socket
+isolate() {  # data directory
     echo 'local all all trust' >"$1/temporary_hba.conf"
     {
         printf '%s\n' "$HAOP_SETTINGS"
         setting hba_file "$1/temporary_hba.conf"
-        setting unix_socket_directories "\"$2\""
+        setting unix_socket_directories "$private"
         setting listen_addresses ''
         printf '%s\n' 'port = 5432' 'ssl = off' 'archive_mode = off' 'autovacuum = off' 'fsync = off' 'jit = off' \
             'logging_collector = off' 'log_destination = stderr' "synchronous_standby_names = ''" \

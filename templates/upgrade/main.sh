@@ -4,11 +4,9 @@ clean_up() {
     status=$?
     trap '' INT TERM PIPE
     kill "$pulse" "$watcher" 2>/dev/null || true
-    if [ "$served" ]; then
-        for data in "$old" "$new"; do  # pg_upgrade starts both
-            if [ -e "$data/postmaster.pid" ]; then kill -QUIT "$(head -n 1 "$data/postmaster.pid")" 2>/dev/null || true; fi
-        done
-    fi
+    for data in ${served:+"$served"} ${also_served:+"$also_served"}; do
+        if [ -e "$data/postmaster.pid" ]; then kill -QUIT "$(head -n 1 "$data/postmaster.pid")" 2>/dev/null || true; fi
+    done
     if [ "$status" -ne 0 ]; then rm -rf "$work" 2>/dev/null || true; fi
     rm -rf "$private"
     exit "$status"
