@@ -247,8 +247,8 @@ def check_running(spec: ClusterSpec, containers: "Containers") -> None:
         if not (found := containers.inspect(node.name)) or not found["State"]["Running"]:
             continue
         data = dict(entry.partition("=")[::2] for entry in found["Config"]["Env"])["PGDATA"]
+        _check_data(spec, containers, node.name, PurePosixPath(data))
         if PurePosixPath(data).parent != wanted:
-            _check_data(spec, containers, node.name, PurePosixPath(data))
             raise Refused(
                 f"{node.name} runs with its data in {data}; with postgres = {spec.postgres} they are in {wanted}",
                 hint="set postgres back, run haop down, then change it",
