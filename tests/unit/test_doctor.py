@@ -502,7 +502,9 @@ def test_every_finding_of_status_has_its_check() -> None:
         "cluster/limits.py",
         "endpoint/findings.py",
     )
-    status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler"))
+    status += tuple(
+        f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler", "upgrade")
+    )
     raised = finding_codes("engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)
     assert len(raised) > 20
     assert raised - {"restart-needed", "pooler-prepared-statements", "disk-short", "certificate-ends"} == {

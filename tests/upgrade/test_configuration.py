@@ -9,7 +9,16 @@ from haop.upgrade.configuration import edited, target
 from haop.upgrade.record import Programs
 
 pytestmark = pytest.mark.quick
-TEXT = '[cluster]\npostgres = 15   # mine\n\n[compose]  # of all\n# image = "x"\nimage = "postgres:15"  # why\n\n[redis]\nimage = "r"\n'
+TEXT = """[cluster]
+postgres = 15   # mine
+
+[compose]  # of all
+# image = "x"
+image = "postgres:15"  # why
+
+[redis]
+image = "r"
+"""
 
 
 @pytest.mark.parametrize("text", [TEXT, TEXT.replace("\n", "\r\n"), f"\ufeff{TEXT}"])

@@ -143,6 +143,9 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("guard-outdated", "the guard runs the installed haop", "A guard keeps the code that it was started with."),
     _check("guard-not-installed", "the guard starts at boot", "Without the guard there is no failover and no alert."),
     _check("guard-paused", "the guard is not paused", "While the guard is paused, there is no automatic failover."),
+    _check("upgrade-interrupted", "no upgrade was interrupted", "Half an upgrade leaves no primary, or no standby."),
+    _check("upgrade-running", "no upgrade is running", "During an upgrade there is no automatic failover."),
+    _check("upgrade-data-kept", "no data of another version are kept", "They take as much disk as the cluster."),
     _check("nobody-told", "a notification address is set", "Without an address, no alert is delivered."),
     _check("drill-overdue", "no drill is overdue", "Only a drill shows that failover still works."),
     _check(
