@@ -5,7 +5,7 @@ import json
 import subprocess
 import sys
 import time
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 import psycopg
@@ -143,7 +143,7 @@ def writing(cluster, **address):
     """A client that inserts rows; by default it knows all nodes."""
     places = [cluster.runtime.endpoint(node.name) for node in cluster.project.spec.nodes]
     every_node = {"host": ",".join(each.host for each in places), "port": ",".join(str(each.port) for each in places)}
-    login = {**cluster.accounts.application.parameters(), **(address or every_node)}
+    login = {**cluster.accounts.application.parameters(), **(address or every_node), "prepare_threshold": None}
     ledger, sessions = Ledger(), []
 
     def write():
@@ -161,11 +161,13 @@ def writing(cluster, **address):
             ledger.acknowledged[token] = value
             ledger.times.append(time.monotonic())
 
-    with meanwhile(write, itertools.repeat(0.02), name="writer"):
-        ledger.await_write()
-        yield ledger
-    with suppress(IndexError):
-        sessions.pop().close()
+    try:
+        with meanwhile(write, itertools.repeat(0.02), name="writer"):
+            ledger.await_write()
+            yield ledger
+    finally:
+        for session in sessions:
+            session.close()
 
 
 def haop(cluster, *arguments, code=0, interrupt=()):
