@@ -43,6 +43,14 @@ def contents(cluster: Cluster) -> Repository:
         return service.read(nowait=not is_running)
 
 
+def former_histories(cluster: Cluster, found: Repository) -> Sequence[Line]:
+    """What upgrades have set aside in that repository. Works also while the cluster is down or lost."""
+    if not found.former:
+        return ()
+    with started(cluster, Archive.name):
+        return BackupService.of(cluster, running=False).former_lines(found)
+
+
 def offsite_contents(cluster: Cluster) -> Sequence[Line]:
     """The contents of the offsite store. Works also while the cluster is down or lost."""
     store = OffsiteStore.of(cluster)

@@ -7,7 +7,7 @@ import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop.backup import folder as repository_folder
@@ -18,6 +18,8 @@ from haop.backup.restore import restorable
 from haop.backup.service import BackupService, OffsiteStore
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.model.config.sections import IMAGE
+from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, render
 from haop.operations.init import InitOptions
 from haop.project import CONFIG, ENV, Project, rendering
@@ -27,15 +29,23 @@ from haop.system.progress import NO_PROGRESS, Progress
 _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in the copy
 
 
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The operator's choices for the new project; by default it has the source's programs."""
+
+    init: InitOptions  # its name and first port; its major version and programs
+    image: str | None = None
+
+
 def create(
-    source: Cluster, folder: Path, options: InitOptions, request: Request, progress: Progress, *, offsite: bool
+    source: Cluster, folder: Path, options: Options, request: Request, progress: Progress, *, offsite: bool
 ) -> tuple[Cluster, Recovery]:
     """Write the project, and give its first node the restored data; `haop up` then starts the cluster.
 
     Args:
         source: the cluster whose backups are read.
         folder: the new project's folder; empty or missing.
-        options: the new cluster's name and first port.
+        options: the new cluster's name, first port and programs.
         request: what to restore.
         progress: reports each step.
         offsite: read the store, even if the repository is on this machine.
@@ -67,7 +77,7 @@ def create(
 
 
 @contextmanager
-def _new_project(source: Cluster, folder: Path, options: InitOptions) -> Iterator[Cluster]:
+def _new_project(source: Cluster, folder: Path, options: Options) -> Iterator[Cluster]:
     folder, existed = folder.resolve(), folder.exists()
     if existed and (not folder.is_dir() or any(folder.iterdir())):
         raise Refused(f"{folder} is not an empty folder", hint="name a new one; haop does not overwrite files")
@@ -85,17 +95,36 @@ def _new_project(source: Cluster, folder: Path, options: InitOptions) -> Iterato
         raise
 
 
-def _files(source: Cluster, folder: Path, options: InitOptions) -> dict[str, str]:
-    """The files of `haop init`, with the source's version, image, database, roles and settings."""
+def _with_programs(old: ClusterSpec, options: Options) -> Options:
+    """The options, completed with the source's programs if the copy has its major version."""
+    postgres, bindir, image = options.init.postgres or old.postgres, options.init.bindir, options.image
+    if postgres not in POSTGRES_VERSIONS:
+        raise Refused(f"this haop does not know PostgreSQL {postgres}", hint="see the versions: haop backup list")
+    if bindir and old.deployment.in_containers:
+        raise Refused("--pg-bindir: the copy runs in containers", hint="name their image: --image")
+    if image and not old.deployment.in_containers:
+        raise Refused("--image: the copy runs as processes", hint="name the folder of their programs: --pg-bindir")
+    if image and not IMAGE.fullmatch(image):
+        raise Refused(f"{image!r} is not the name of an image", hint=f"for example: --image postgres:{postgres}")
+    if postgres == old.postgres:
+        bindir, image = bindir or old.local.bindir, image or old.compose.image
+    elif old.compose.image and old.deployment.in_containers and not image:
+        hint = f"name the image that the cluster had with PostgreSQL {postgres}: --image IMAGE"
+        raise Refused(f"the nodes run the image {old.compose.image}", hint=hint)
+    return Options(replace(options.init, postgres=postgres, bindir=bindir), image)
+
+
+def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
+    """The files of `haop init`, with the source's database, roles and settings."""
     old = source.project.spec
-    options = replace(options, postgres=old.postgres, database=old.database, bindir=old.local.bindir)
-    spec = init.specification(folder, options, "compose" if old.deployment.in_containers else "local")
+    options, runtime = _with_programs(old, options), "compose" if old.deployment.in_containers else "local"
+    spec = init.specification(folder, replace(options.init, database=old.database), runtime)
     if spec.name == old.name:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}
     if "pg_cron" in parameters.get("shared_preload_libraries", ""):
         parameters["cron.launch_active_jobs"] = "off"
-    compose = replace(spec.compose, image=old.compose.image)
+    compose = replace(spec.compose, image=options.image)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     files = rendering.project(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
     for key in _ROLES:

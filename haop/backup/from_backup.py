@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from haop.backup import choice, folder, repository
+from haop.backup import choice, folder, former, repository
 from haop.backup.choice import Target
 from haop.backup.config import Archive, Offsite
 from haop.backup.recovery import Recovery
@@ -44,6 +44,7 @@ class Origin:
     def __init__(self, service: BackupService, store: OffsiteStore | None, progress: Progress) -> None:
         """With a store, the service's repository starts empty, and the needed files are fetched into it."""
         self._service, self._store, self._progress = service, store, progress
+        self._postgres = service.cluster.project.spec.postgres
         self._line: Line | None = None
         self._fetched: str | None = None  # the first segment
 
@@ -63,16 +64,21 @@ class Origin:
             raise Refused("the offsite store has no backup that OFFSITE_PASSWORD opens", hint=hint)
         self._line = line = self._choose(found, request)
         try:
+            former.require_version(line, self._postgres)
             recovery = self._recover(line.repository, request)
             if request.line is None and (concurrent := self._concurrent_timelines(recovery)):
                 recovery = self._recover(request.ask(concurrent).repository, request)
             _confirm_possible_loss(recovery, request)
             recovery.require_target()
         except Refused as error:
+            if request.line is None and not line.repository.ended:
+                former.require_present(request.target, found, SYSTEM_CLOCK.now(), offsite=self._store is not None)
             if others := [str(each) for each in found if each.name != line.name]:
                 error.hint = f"{error.hint}. Or choose another line with --line: {'. '.join(others)}"
             raise
-        if line.restored_at and request.line is None and len(repository.active_lines(found)) == 1:
+        if line.repository.ended and request.line is None:
+            recovery.warnings.append(f"this is the line {line}; what was written after that is not in it")
+        elif line.restored_at and request.line is None and len(repository.active_lines(found)) == 1:
             recovery.warnings.append(f"this is the line {line}. For an earlier one see: haop backup list --offsite")
         return recovery
 
@@ -94,7 +100,7 @@ class Origin:
             found.append(
                 Line(name=writer, repository=other, restored_at=other.restores[-1].at if other.restores else None)
             )
-        return found
+        return [*found, *self._service.former_lines(own)]
 
     def _choose(self, found: Sequence[Line], request: Request) -> Line:
         if request.line and request.line.removeprefix(_TIMELINE).isdecimal():
@@ -105,21 +111,33 @@ class Origin:
             line = next((each for each in found if each.name == request.line), None)
             if line is None:
                 raise Refused(f"there is no line '{request.line}'", hint=". ".join(map(str, found)))
-        elif len(possible := repository.active_lines(found) if self._store else found) > 1:
+        elif len(possible := self._candidates(found)) > 1:
             with self._progress.step("read the last commit of each line"):
                 possible = [replace(each, commit=self._last_commit_of(each)) for each in possible]
             line = request.ask(possible)
         else:
             (line,) = possible
-        if not self._store and line.name != repository.ORIGINAL_LINE:
+        if self._service.read_only and line.name in found[0].repository.former:
+            self._service = self._service.former(line.name)
+        elif not self._store and line.name != repository.ORIGINAL_LINE:
             hint = (
                 "move that folder elsewhere, name it as backup.repository in the haop.toml of a project that is not "
                 "running, and repeat the command there without --line"
             )
+            if line.repository.ended:
+                hint = f"{former.copy_command(line, offsite=False)}; or {hint}"
             raise Refused(f"the line {line.name} has a repository of its own: {line.repository.folder}", hint=hint)
         return line
 
+    def _candidates(self, found: Sequence[Line]) -> Sequence[Line]:
+        """The lines that may be production."""
+        if self._store:
+            return repository.active_lines(found)
+        return [line for line in found if line.name not in found[0].repository.former]
+
     def _last_commit_of(self, line: Line) -> datetime | None:
+        if line.repository.postgres not in {None, self._postgres}:
+            return None
         content, history = line.repository, line.repository.history
         first = next(iter(content.numbers(history)[-_LAST_SEGMENTS:]), 0)
         service = self._service

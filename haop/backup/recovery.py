@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
-from haop.backup import choice
+from haop.backup import choice, former
 from haop.backup.choice import Choice, Target
 from haop.backup.config import Archive
 from haop.backup.repository import Backup, Repository, local_time
@@ -70,7 +70,12 @@ class Recovery:
         service = BackupService.of(cluster)
         with progress.step("read the WAL"):
             for _ in range(_ATTEMPTS):
-                recovery = cls(service, service.read(), target, accept_loss=accept_loss)
+                found = service.read()
+                try:
+                    recovery = cls(service, found, target, accept_loss=accept_loss)
+                except Refused:
+                    former.require_present(target, service.former_lines(found), SYSTEM_CLOCK.now(), offsite=False)
+                    raise
                 if not recovery._archive_is_behind():
                     break
             else:

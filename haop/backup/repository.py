@@ -1,6 +1,7 @@
 """The contents of a backup repository, parsed from `backup.sh state` or, for a store, `offsite.sh list`. Pure.
 
-A "line" is the backups and WAL that one cluster has written. A cluster restored from backups starts a new line.
+A "line" is the backups and WAL that one cluster has written. A cluster restored from backups starts a new line,
+and so does an upgrade to another major version, after which the line before is a "former history".
 """
 
 import re
@@ -210,6 +211,9 @@ class Repository:
     format: int = FORMAT  # of the script's output
     empty: bool = False  # or still being filled from the offsite store
     receiving: bool = False  # a running cluster writes to it
+    postgres: int | None = None  # the major version; not recorded before format 5
+    ended: datetime | None = None  # when an upgrade, or the return from one, set it aside
+    former: tuple[str, ...] = ()  # the repositories in `former/`
 
     @property
     def history(self) -> History:
@@ -313,6 +317,11 @@ def parse(lines: Iterable[str]) -> Repository:
                     values["folder"] = " ".join(words)
                 case ["empty" | "receiving" as name, _]:
                     values[name] = True
+                case ["former", name] if name.isdecimal():
+                    values["former"] = (*values.get("former", ()), name)
+    for key, path, read in (("postgres", "version", int), ("ended", "ended", _parse_time)):
+        with suppress(ValueError):
+            values[key] = read("".join(texts[path]))
     size = next((int(text) for text in reversed(texts["segment_size"]) if text in _SEGMENT_SIZES), 2**24)
     segments, histories = _segments(files, size), _histories(texts)
     backups, unreadable = _backups(texts, files, histories.values())
@@ -401,7 +410,11 @@ class Line:
     commit: datetime | None = None  # its last commit, if a scan has found it
 
     def __str__(self) -> str:
-        origin = f"restored from backups at {local_time(self.restored_at)}" if self.restored_at else "the first cluster"
+        postgres, ended = self.repository.postgres, self.repository.ended
+        if ended:
+            return f"{self.name}: PostgreSQL {postgres or '?'}, set aside by haop upgrade at {local_time(ended)}"
+        how = f"PostgreSQL {postgres}, begun" if postgres and not self.repository.restores else "restored from backups"
+        origin = f"{how} at {local_time(self.restored_at)}" if self.restored_at else "the first cluster"
         if self.commit:
             return f"{self.name}: {origin}; last commit at {local_time(self.commit)}"
         return f"{self.name}: {origin}" + (
@@ -441,11 +454,15 @@ def parse_lines(printed: Iterable[str]) -> Sequence[Line]:
 
 
 def active_lines(lines: Sequence[Line]) -> Sequence[Line]:
-    """The lines that may be production. A line has ended if another was created after its last write."""
+    """The lines that may be production.
+
+    A line has ended if an upgrade has set it aside, or if another was created after its last write.
+    """
     return [
         line
         for line in lines
-        if not any(
+        if not line.repository.ended
+        and not any(
             other is not line and other.restored_at and other.restored_at >= (line.last_write or _NEVER)
             for other in lines
         )

@@ -49,6 +49,15 @@ class BackupService:
         """The same service, for the files that another cluster wrote to the repository."""
         return replace(self, subrepository=("in", f"displaced/{writer}"))
 
+    def former(self, name: str) -> Self:
+        """The same service, for a history that an upgrade has set aside."""
+        return replace(self, subrepository=("in", f"former/{name}"))
+
+    def former_lines(self, found: Repository) -> Sequence[Line]:
+        """The former histories of that repository, in the order in which they ended."""
+        lines = [Line(name=name, repository=self.former(name).read(nowait=True)) for name in found.former]
+        return sorted(lines, key=lambda line: line.repository.ended.timestamp() if line.repository.ended else 0)
+
     def run(self, *arguments: str) -> str:
         """Run the script, and return its output.
 

@@ -60,7 +60,9 @@ LINE
     born=${born:-0}
     found=$(stored_token) || return 1
     if is_taken || { [ "$upgraded" ] && [ "$line" = original ]; }; then
-        born=$(date +%s) found=
+        # A former history that is copied late must not look newer than the present one.
+        born=$(grep -soE '^[0-9]{1,10}' "$repository/ended" | head -n 1) found=
+        born=${born:-$(date +%s)}
         use_line "$(date -u -d "@$born" +%Y%m%dT%H%M%SZ)-$(random | cut -c -4)"
         log_line LOG "this cluster copies to a line of its own: $line"
     fi

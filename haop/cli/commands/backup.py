@@ -10,7 +10,7 @@ from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from haop.backup.repository import Backup, Repository
+    from haop.backup.repository import Backup, Line, Repository
 
 _POINT = re.compile(r"[A-Za-z0-9._-]{1,60}")
 IdArgument = Annotated[str, typer.Argument(metavar="BACKUP", help="As haop backup list shows it.")]
@@ -52,7 +52,8 @@ def list_backups(
 ) -> None:
     """List the backups, and the time for which the cluster can be restored.
 
-    This also works if the cluster is down, or lost.
+    This also works if the cluster is down, or lost. Backups from before an upgrade are listed apart, with the command
+    that restores them.
 
     \b
     Examples:
@@ -67,11 +68,16 @@ def list_backups(
         warn(finding.message, finding.hint)
     if not offsite:
         repository = commands.contents(cluster)
+        former = commands.former_histories(cluster, repository)
         if as_json:
-            print_json({"schema": "haop.backups/1", **_document(repository)})
-        else:
-            _print_table(repository)
-            _print_state(repository)
+            earlier = [{"line": each.name, **_document(each.repository)} for each in former]
+            print_json({"schema": "haop.backups/1", **_document(repository), "former": earlier})
+            return
+        _print_table(repository)
+        _print_state(repository)
+        for line in former:
+            OUT.print()
+            _print_line(line, offsite=False)
         return
     lines = commands.offsite_contents(cluster)
     if as_json:
@@ -82,16 +88,28 @@ def list_backups(
         print_json({"schema": "haop.offsite/1", "lines": documents})
         return
     for line in lines:
-        OUT.print(f"line {line}", style="bold", soft_wrap=True)
-        _print_table(line.repository)
-        if not line.repository.backups:
-            OUT.print("it has no complete backup, so nothing can be restored; see why: haop logs --node offsite")
+        _print_line(line, offsite=True)
     if not lines:
         OUT.print("the offsite store is empty, does not exist, or has another OFFSITE_PASSWORD", soft_wrap=True)
 
 
+def _print_line(line: "Line", *, offsite: bool) -> None:
+    from haop.backup.former import copy_command
+    from haop.cli.output.console import OUT
+
+    OUT.print(f"line {line}", style="bold", soft_wrap=True)
+    _print_table(line.repository)
+    if not line.repository.backups:
+        why = "; see why: haop logs --node offsite" if offsite else ""
+        OUT.print(f"it has no complete backup, so nothing can be restored{why}")
+    elif line.repository.ended:
+        OUT.print(f"to restore it: {copy_command(line, offsite=offsite)}", soft_wrap=True)
+
+
 def _document(repository: "Repository") -> dict[str, object]:
     return {
+        "postgres": repository.postgres,
+        "set_aside": repository.ended and repository.ended.isoformat(),
         "backups": [
             {
                 "id": each.id,

@@ -107,6 +107,13 @@ def copy(
     to_lsn: LsnOption = None,
     offsite: Annotated[bool, typer.Option("--offsite", help=_OFFSITE)] = False,
     line: LineOption = None,
+    postgres: Annotated[
+        int | None, typer.Option(help="Major version, for backups from before an upgrade; default: this cluster's.")
+    ] = None,
+    image: Annotated[str | None, typer.Option(help="Image of that version; default: the official one.")] = None,
+    pg_bindir: Annotated[
+        Path | None, typer.Option(help="Folder of that version's programs; default: detected.")
+    ] = None,
     accept_loss: AcceptLossOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
@@ -123,6 +130,7 @@ def copy(
     Examples:
       haop copy ../staging
       haop copy ../rehearsal --offsite --to-time "2026-01-31 12:00"
+      haop copy ../postgres15 --line 7461234567890123456 --postgres 15
     """
     from haop.backup import copy as operation
     from haop.cli.commands.cluster import show_started
@@ -132,7 +140,9 @@ def copy(
     from haop.project import guard_hold, locks
 
     request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
-    where, options = folder(ctx) / directory, InitOptions(name=name, first_port=first_port)
+    bindir = str(pg_bindir.resolve()) if pg_bindir else None
+    options = operation.Options(InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image)
+    where = folder(ctx) / directory
     cluster, recovery = operation.create(open_cluster(ctx), where, options, request, Steps(), offsite=offsite)
     with locks.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
         assessment = up(cluster, Steps(), lambda _: True)
