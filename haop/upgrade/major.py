@@ -235,7 +235,11 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         else:
             jobs.run(old, begun.primary, "discard", str(begun.after.postgres))
             record.clear(project)
-        return Result(old, up.up(old, progress))
+        assessment = up.up(old, progress)
+        if begun.started_at:  # the old version's backups may have been pruned
+            backups.take_first_backup(old, progress)
+            assessment = status.observe(old)
+        return Result(old, assessment)
 
 
 def _stop_nodes(cluster: Cluster, note: Callable[[str, str], None]) -> None:
