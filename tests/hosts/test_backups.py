@@ -7,8 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from haop.backup import upgrade
 from haop.backup.choice import Target
 from haop.cluster import Cluster
+from haop.operations import up
 from tests import support
 from tests.backup.support import archived, await_archived, repository, restored_rows, take_backup, write
 from tests.conftest import Haop, require_compose
@@ -87,3 +89,17 @@ def test_only_an_emptied_repository_is_reported_as_reinitialised(haop, shop):
     await_archived(shop)
     take_backup(shop)
     assert_outcome(haop(*where, "status"), shop, {"backup-anew", *backup_disk(shop)})
+
+
+def test_the_history_of_another_system_identifier_is_set_aside(haop: Haop, shop: Cluster) -> None:
+    """As after an upgrade; here the repository gets the other identifier, and not the primary."""
+    where = ("-C", str(shop.project.root))
+    shop.runtime.stop("backup")
+    (repository(shop) / "system_identifier").write_text("7001\n")
+    upgrade.switch_history(shop, support.Quiet())
+    up.up(shop, support.Quiet())
+    upgrade.take_first_backup(shop, support.Quiet())
+    assert_outcome(haop(*where, "status"), shop, backup_disk(shop))
+    found = json.loads(haop(*where, "backup", "list", "--json").out)
+    assert (len(found["backups"]), [each["line"] for each in found["former"]]) == (1, ["7001"])
+    assert restored_rows(shop, Target()) == rows(shop)
