@@ -129,6 +129,8 @@ def run_isolated(
     lines: deque[str] = deque(maxlen=3)
     with translate_errors(f"run {argv[0]} in a temporary container"):
         _remove_leftover(containers, name, purpose)
+        if volumes_from:
+            containers.inspect(volumes_from)  # renews the cached ID of a container that was just recreated
         settings = client.create_host_config(
             binds=[f"{source}:{target}:ro" for source, target in folders.items()]
             + [f"{source}:{target}" for source, target in (writable or {}).items()],
