@@ -5,7 +5,8 @@ from collections.abc import Collection
 from pathlib import PurePosixPath
 
 from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldServer, Remark, applicable
-from haop.model.config.spec import POSTGRES_VERSIONS, SQL_NAME
+from haop.model.config.databases import SQL_NAME
+from haop.model.config.spec import POSTGRES_VERSIONS
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
 _SPARE_BYTES = 2**28

@@ -16,9 +16,10 @@ from haop.adoption.record import (
     Remark,
     applicable,
 )
+from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
-from haop.model.config.spec import SQL_NAME, ClusterSpec, NodeSpec
+from haop.model.config.spec import ClusterSpec, NodeSpec
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
 _DROPPED = OWN_PARAMETERS | {"password_encryption", "dynamic_shared_memory_type", "log_directory", "log_filename"}

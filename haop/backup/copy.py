@@ -115,7 +115,7 @@ def _with_programs(old: ClusterSpec, options: Options) -> Options:
 
 
 def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
-    """The files of `haop init`, with the source's database, roles and settings."""
+    """The files of `haop init`, with the source's databases, roles and settings."""
     old = source.project.spec
     options, runtime = _with_programs(old, options), "compose" if old.deployment.in_containers else "local"
     spec = init.specification(folder, replace(options.init, database=old.database), runtime)
@@ -126,6 +126,7 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
         parameters["cron.launch_active_jobs"] = "off"
     compose = replace(spec.compose, image=options.image)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
+    spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)
     files = rendering.project(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
     for key in _ROLES:
         line = f"{key}='{source.secrets.values[key]}'"

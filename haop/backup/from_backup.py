@@ -18,7 +18,7 @@ from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
 from haop.model.service import State
-from haop.operations import render
+from haop.operations import declared, render
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -236,6 +236,7 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     """
     spec = cluster.project.spec
     service = BackupService.of(cluster, running=False)
+    declared.check(cluster)
     _require_empty(cluster)
     folder.check(cluster, restoring=True)
     cluster.runtime.check(cluster.settings())

@@ -15,7 +15,7 @@ from haop.cluster import Cluster
 from haop.engines.base import Restorable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import State
-from haop.operations import status, up
+from haop.operations import declared, status, up
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import guard_hold
@@ -50,6 +50,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
         NoPrimary: there is no primary.
     """
     BackupService.of(cluster, running=False)
+    declared.check(cluster)
     require_hosts(cluster)
     cluster.runtime.check_image()
     if not (primary := cluster.engine.observe().primary):

@@ -18,7 +18,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import settings
 from haop.model.service import Endpoint
 from haop.model.settings import ARCHIVE
-from haop.postgres.connection import Login, connected
+from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -45,6 +45,7 @@ class TableSelection:
     tables: Sequence[tuple[str, str]]  # schema and name
     schemas: Sequence[str]
     database: str
+    role: str | None = None  # loads and owns them; None: the owner in haop.toml, or else their former owner
 
     def __str__(self) -> str:
         return ", ".join([*map(".".join, self.tables), *(f"schema {name}" for name in self.schemas)])
@@ -66,7 +67,8 @@ def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
 
     Raises:
         NoPrimary: there is no primary.
-        Refused: the database does not exist, or commits are blocked for lack of a synchronous standby.
+        Refused: the database does not exist, the role cannot load tables, or commits are blocked for lack of a
+            synchronous standby.
     """
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
@@ -77,7 +79,24 @@ def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
             name = quoted(selection.database, table_manifest.names(link, []).keywords)
             hint = f"create it in haop psql --superuser -d postgres: CREATE DATABASE {name} OWNER <its owner>;"
             raise Refused(f"the cluster has no database {name} to restore into", hint=hint)
+        if (role := selection.role) is not None:
+            cluster.accounts.declared(selection.database, role)
+            _require_loader(link, role, selection.database)
     return primary.endpoint
+
+
+def _require_loader(link: BoundedConnection, role: str, database: str) -> None:
+    if (is_superuser := table_import.roles(link).get(role)) is None:
+        raise Refused(f"the cluster has no role {role}", hint="create it: haop up")
+    if is_superuser:
+        raise Refused(f"{role} is a superuser, and a load runs the tables' code", hint="omit --username")
+    allowed = (
+        "SELECT WHERE has_database_privilege(%(role)s, %(name)s, 'CONNECT')"
+        " AND has_database_privilege(%(role)s, %(name)s, 'CREATE')"
+    )
+    if not link.execute(allowed, {"role": role, "name": database}).rowcount:
+        hint = f"omit --username; or: GRANT CONNECT, CREATE ON DATABASE {quoted(database)} TO {quoted(role)}"
+        raise Refused(f"{role} may not create a schema in {database}", hint=hint)
 
 
 def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, progress: Progress) -> RestoredTables:
@@ -90,13 +109,13 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
     """
     new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
     endpoint, admin = destination(cluster, selection), replace(cluster.accounts.admin, database=selection.database)
-    application = replace(
-        cluster.accounts.application, session=settings.session_settings(cluster.project.spec.postgres)
-    )
+    spec = cluster.project.spec
+    owners = {database.name: database.owner for database in spec.all_databases}
+    role = selection.role or owners.get(selection.database)
+    login = cluster.accounts.declared(selection.database, role or spec.owner)
+    application = replace(login, session=settings.session_settings(spec.postgres))
     with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
-        as_application = selection.database == application.database and not table_import.roles(link).get(
-            application.user
-        )
+        as_application = role is not None and not table_import.roles(link).get(role)
         asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
         request = table_manifest.request(link, asked, application.user if as_application else admin.user)
     with (

@@ -1,6 +1,6 @@
 """`haop check`: tests replication on every node, and names what it could not test."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
 
@@ -8,13 +8,14 @@ from haop.check import application, queries
 from haop.check.compare import TableComparison
 from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, judge_role, judge_tables
 from haop.cluster import Cluster, access
-from haop.errors import ConnectionFailed, NoPrimary
+from haop.errors import ConnectionFailed, NoPrimary, Refused
+from haop.model.config.table import nearest
 from haop.model.diagnosis import hba_problems
-from haop.model.status import Reachable, Unreachable, no_primary_error
+from haop.model.status import NoAnswer, Reachable, Unreachable, no_primary_error
 from haop.operations import status as status_operation
 from haop.operations.status import Assessment
 from haop.postgres import roles
-from haop.postgres.connection import connected
+from haop.postgres.connection import Login, Unanswered, connected
 from haop.project.audit import record
 from haop.system.progress import Progress
 
@@ -25,7 +26,14 @@ _LOOPBACK = {"127.0.0.1", "::1", "localhost"}
 
 
 def check(
-    cluster: Cluster, progress: Progress, *, contents: bool, url: str | None = None, patience: float = PATIENCE_SECONDS
+    cluster: Cluster,
+    progress: Progress,
+    *,
+    contents: bool,
+    url: str | None = None,
+    patience: float = PATIENCE_SECONDS,
+    database: str | None = None,
+    role: str | None = None,
 ) -> CheckReport:
     """Run all checks. Writes one token for each table to the WAL, and creates haop's reading role if it is missing.
 
@@ -35,10 +43,14 @@ def check(
         contents: compare checksums of the contents, not only row counts.
         url: the health endpoint of an application, to compare with the cluster.
         patience: seconds to wait for a standby to replay.
+        database: compare only the tables of this one.
+        role: the role whose login is checked; default: the owner of each further database, or of `database`.
 
     Raises:
+        Refused: there is no such database, or `haop.toml` has no such role.
         NoPrimary: no node accepts writes, or two do, or the primary stopped answering.
     """
+    logins = _logins(cluster, database, role)
     assessment = status_operation.observe(cluster)
     status = assessment.status
     if breached := next(iter(status.fence_broken), None):
@@ -51,12 +63,22 @@ def check(
         raise no_primary_error(
             status, f"{names} both accept writes" if names else "no node accepts writes", "haop status"
         )
-    result = _CheckRun(cluster, assessment, status.primary, progress, contents=contents, patience=patience).run()
+    checking = _CheckRun(cluster, assessment, status.primary, progress, contents=contents, patience=patience)
+    result = checking.run(database, logins)
     if url is None:
         return result
     with progress.step(f"check the application at {url}"):
         answer = application.check(url, cluster.engine.observe())  # observe again: the tables may have taken hours
     return replace(result, checks=(*result.checks, answer))
+
+
+def _logins(cluster: Cluster, database: str | None, role: str | None) -> list[Login]:
+    """The logins to try. That of the application needs none by default: a finding covers it."""
+    spec = cluster.project.spec
+    if role is not None:
+        return [cluster.accounts.declared(spec.database_and_role(database, role)[0], role)]
+    wanted = spec.databases if database is None else [each for each in spec.all_databases if each.name == database]
+    return [cluster.accounts.declared(each.name, each.owner) for each in wanted]
 
 
 class _CheckRun:
@@ -79,15 +101,16 @@ class _CheckRun:
         self.standbys = {node.name: node.endpoint for node in status.standbys}
         self.down = [node for node in status.nodes if isinstance(node, Unreachable)]
 
-    def run(self) -> CheckReport:
+    def run(self, only: str | None, logins: Sequence[Login]) -> CheckReport:
         step = self.progress.step
         try:
-            databases = queries.databases(self.primary.endpoint, self.admin)
+            databases = self.databases(only)
             self.add_reader()  # before the token, so that every standby that replays it has the role
             with step("every standby replays a token written on the primary"):
                 checks = [*self.replay()]
             with step("check that standbys refuse writes; check the replication role, TLS and pg_hba.conf"):
                 checks += chain(self.read_only(), [self.replication_role()], self.tls(), self.hba(), self.findings())
+                checks += chain.from_iterable(map(self.login, logins))
         except ConnectionFailed as error:
             message = f"the primary {self.primary.name} stopped answering: {error.message}"
             raise NoPrimary(message, hint="haop status") from error
@@ -102,6 +125,13 @@ class _CheckRun:
             readings=tuple(readings),
             findings=self.assessment.findings,
         )
+
+    def databases(self, only: str | None) -> list[tuple[str, bool]]:
+        """The databases to compare, and whether each allows connections."""
+        found = dict(queries.databases(self.primary.endpoint, self.admin))
+        if only is not None and only not in found:
+            raise Refused(f"there is no database {only!r}{nearest(only, found)}", hint=f"databases: {', '.join(found)}")
+        return [(name, is_open) for name, is_open in found.items() if only in {None, name}]
 
     def add_reader(self) -> None:
         """The first release had no role for reading tables, and its clusters are checked before any `haop up`."""
@@ -185,6 +215,24 @@ class _CheckRun:
 
         yield from (self.run_check("pg_hba", node, has_strict_rules) for node in self.status.reachable)
         yield from self.unanswered("pg_hba")
+
+    def login(self, login: Login) -> Iterator[Check]:
+        who, where = login.user, login.database
+        hint = f'apply haop.toml and .env: haop up; let a role in: GRANT CONNECT ON DATABASE "{where}" TO "{who}"'
+
+        def admits(node: Reachable) -> Check:
+            try:
+                read_only = roles.is_read_only(node.endpoint, login)
+            except Unanswered as error:
+                if error.kind is not NoAnswer.DENIED:
+                    raise
+                evidence = f"{who} cannot connect to {where}: {error.message}"
+                return Check(check="login", node=node.name, outcome=Outcome.DIFFERENT, evidence=evidence, hint=hint)
+            evidence = f"{who} can connect to {where}{', read-only' if read_only else ''}"
+            return Check(check="login", node=node.name, outcome=Outcome.OK, evidence=evidence)
+
+        yield from (self.run_check("login", node, admits) for node in self.status.reachable)
+        yield from self.unanswered("login")
 
     def findings(self) -> Iterator[Check]:
         """The findings of `haop status` that no other check covers."""

@@ -217,7 +217,7 @@ def repair(cluster: "Cluster") -> str:
 
     record = intent.read(cluster.project)
     with audited(cluster.project, "drill heal", node=record.node if record else None) as outcome:
-        primary = up(cluster, Steps()).status.primary
+        primary = up(cluster, Steps(), declarations=False).status.primary
         name = primary.name if primary else "no node"
         outcome.detail = f"{record.summary if record else 'nothing'}; {name} is primary"
     return name

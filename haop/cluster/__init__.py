@@ -86,6 +86,7 @@ class Cluster:
             nodes=tuple(node.name for node in spec.nodes),
             database=spec.database,
             owner=spec.owner,
+            databases=tuple(database.name for database in spec.all_databases),
             endpoints=tuple(
                 Endpoint(node.name, 5432) if service_network else self.runtime.endpoint(node.name)
                 for node in spec.nodes

@@ -8,17 +8,37 @@ from haop.connect.formats import CONNECT_SECONDS, Target, libpq
 from haop.endpoint import config
 from haop.errors import Refused
 from haop.model.config.endpoint import EVERY_ADDRESS
+from haop.model.config.table import nearest
 from haop.model.service import Endpoint
 from haop.pooler.config import PORT, READS, Pooler, poolers
 
-__all__ = ["ROUTES", "for_remote_client", "libpq", "offered", "target", "through_endpoint", "through_pooler"]
+__all__ = ["ROUTES", "chosen", "for_remote_client", "libpq", "offered", "target", "through_endpoint", "through_pooler"]
 
 # Where stack/compose.yaml mounts the cluster's CA certificate for the application.
 _MOUNTED_CA = "/run/secrets/ca.crt"
 
 
-def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
+def chosen(cluster: Cluster, database: str | None, role: str | None) -> tuple[str, str]:
+    """The database and the role of --database and --username.
+
+    Raises:
+        Refused: `haop.toml` does not have one of them.
+    """
+    spec = cluster.project.spec
+    database, role = spec.database_and_role(database, role)
+    if database not in (known := [each.name for each in spec.all_databases]):
+        hint = f"declare it under [[databases]], then: haop up; declared: {', '.join(known)}"
+        raise Refused(f"haop.toml has no database {database!r}{nearest(database, known)}", hint=hint)
+    cluster.accounts.require_declared(role)
+    return database, role
+
+
+def target(
+    cluster: Cluster, *, read: bool, network: bool, show_password: bool, of: tuple[str, str] | None = None
+) -> Target:
     """The addresses for the application: published ports on the host, or service names inside the stack.
+
+    `of` is a database and a role; default: the application's.
 
     Raises:
         Refused: this runtime has no network of its own.
@@ -28,23 +48,26 @@ def target(cluster: Cluster, *, read: bool, network: bool, show_password: bool) 
         raise Refused(f"the {spec.runtime} runtime has no network of its own", hint="use --from host")
     ca_file = cluster.project.tls / "ca.crt"
     ca = _MOUNTED_CA if network else str(ca_file)
+    database, role = of or (spec.database, spec.owner)
     return Target(
         hosts=tuple(Endpoint(node.name, 5432) if network else runtime.endpoint(node.name) for node in spec.nodes),
-        database=spec.database,
-        user=spec.owner,
-        password=cluster.secrets.database_password if show_password else None,
+        database=database,
+        user=role,
+        password=cluster.accounts.declared(database, role).password if show_password else None,
         read=read,
         ca=ca if ca_file.exists() or runtime.tls else None,
     )
 
 
-def through_endpoint(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
+def through_endpoint(
+    cluster: Cluster, *, read: bool, network: bool, show_password: bool, of: tuple[str, str] | None = None
+) -> Target:
     """The address of the endpoint, which leads to the primary; for reads, another address leads to a standby.
 
     Raises:
         Refused: the cluster has no endpoint that is reachable from there.
     """
-    direct = target(cluster, read=read, network=network, show_password=show_password)
+    direct = target(cluster, read=read, network=network, show_password=show_password, of=of)
     return replace(
         direct,
         hosts=(config.address(cluster.project.spec, read=read, network=network),),
@@ -53,22 +76,25 @@ def through_endpoint(cluster: Cluster, *, read: bool, network: bool, show_passwo
     )
 
 
-def through_pooler(cluster: Cluster, *, read: bool, network: bool, show_password: bool) -> Target:
+def through_pooler(
+    cluster: Cluster, *, read: bool, network: bool, show_password: bool, of: tuple[str, str] | None = None
+) -> Target:
     """The address of PgBouncer, which leads to the primary; for reads, another name leads to a standby.
 
     Raises:
         Refused: the cluster has no pooler, or the application's role is the superuser.
     """
-    spec, direct = cluster.project.spec, target(cluster, read=False, network=network, show_password=show_password)
+    spec = cluster.project.spec
+    direct = target(cluster, read=False, network=network, show_password=show_password, of=of)
     if not (pooler := next(iter(poolers(spec.sidecars).values()), None)):
         raise Refused("this cluster has no pooler", hint="add to haop.toml: [pooler] and port = 6432; then: haop up")
-    if spec.owner == cluster.accounts.admin.user:
-        raise Refused(f"{spec.owner} cannot use the pooler: it is a superuser", hint="use --route endpoint")
+    if direct.user == cluster.accounts.admin.user:
+        raise Refused(f"{direct.user} cannot use the pooler: it is a superuser", hint="use --route endpoint")
     address = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
     return replace(
         direct,
         hosts=(address,),
-        database=f"{spec.database}{READS if read else ''}",
+        database=f"{direct.database}{READS if read else ''}",
         route="pooler",
         connect_seconds=pooler.longest_wait_seconds + CONNECT_SECONDS,
     )

@@ -13,6 +13,7 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model import authentication, settings
 from haop.model.status import no_primary_error
+from haop.runtimes.base import PASSFILE_LINES
 from haop.system.programs import hand_over
 
 _CONNECT_SECONDS = "5"
@@ -83,7 +84,13 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
             return hand_over((str(program), *arguments), environment=environment)
     terminal = sys.stdin.isatty() and sys.stdout.isatty()
     if argv := runtime.psql_in_container(node, arguments, superuser=superuser, terminal=terminal):
-        return hand_over(argv, environment=os.environ)
+        passwords = cluster.accounts.known_passwords.items()
+        lines = (
+            authentication.passfile_host_line("127.0.0.1", role, password)
+            for role, password in passwords
+            if role in cluster.project.spec.roles
+        )
+        return hand_over(argv, environment={**os.environ, PASSFILE_LINES: "\n".join(lines)})
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
 
 
@@ -110,11 +117,11 @@ def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[
 
 @contextmanager
 def _passfile(cluster: Cluster, *, superuser: bool) -> Iterator[str]:
-    """A file with the owner's password, and the superuser's if needed; mode 0600, in memory if possible."""
+    """A file with the declared roles' passwords, and the superuser's if needed; mode 0600, in memory if possible."""
     candidates = (os.environ.get("XDG_RUNTIME_DIR"), "/dev/shm")  # noqa: S108 - the file's name is random, its mode 0600
     folder = next((path for path in candidates if path and os.access(path, os.W_OK | os.X_OK)), None)
     spec, secrets = cluster.project.spec, cluster.secrets
-    accounts = {spec.owner: secrets.database_password}
+    accounts = cluster.accounts.known_passwords
     accounts |= {settings.SUPERUSER: secrets.postgres_password} if superuser else {}
     with tempfile.NamedTemporaryFile("w", prefix="haop-", dir=folder, encoding="utf-8") as file:
         for endpoint in (cluster.runtime.endpoint(node.name) for node in spec.nodes):

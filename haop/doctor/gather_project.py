@@ -59,6 +59,7 @@ def passwords(secrets: Secrets) -> tuple[str, ...]:
         secrets.rewind_password,
         secrets.monitor_password,
         *(secrets.values.get(key, "") for kind in sidecar_kinds() for key in kind.keys),
+        *(value for key, value in secrets.values.items() if key.startswith("ROLE_") and key.endswith("_PASSWORD")),
     )
     return tuple(password for password in candidates if len(password) >= 8)
 

@@ -50,6 +50,8 @@ def cnpg(cluster: Cluster, *, physical: bool) -> str:
             "postgres": spec.postgres,
             "database": spec.database,
             "owner": spec.owner,
+            "others": [database.name for database in spec.databases],
+            "extensions": [*dict.fromkeys(name for database in spec.all_databases for name in database.extensions)],
             "image": node_image(spec),
             "physical": physical,
             "instances": len(spec.nodes),

@@ -5,6 +5,7 @@ whose last WAL record the new one must have, until the new one is promoted. The 
 """
 
 import ipaddress
+import re
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
@@ -17,7 +18,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import ClusterSpec, slot_of
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
-from haop.operations import render, status, up
+from haop.operations import declared, render, status, up
 from haop.operations.init import InitOptions, hosts_spec, name_from, specification, write_project
 from haop.postgres import examine, replication
 from haop.postgres.connection import connected
@@ -29,6 +30,7 @@ from haop.system import state_file
 from haop.system.progress import Progress
 
 _CLUSTER_ID_KEY = "CLUSTER_ID"
+_ASSIGNMENT = re.compile(r"\s*(?:export\s+)?(\w+)\s*=")
 _CA_FILES = ("ca.key", "ca.crt")
 
 
@@ -51,6 +53,7 @@ def successor(old: Cluster, folder: Path, options: InitOptions) -> Project:
         project = load(folder)
         _require_successor(project, old, options)
     elif options.hosts:
+        declared.check(old)
         _primary(old)
         old.runtime.check_image()
         project = write_project(folder, _files(old, folder, options))
@@ -96,7 +99,7 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
             _engine(new).take_over(Lsn.parse(departure.last), progress)
     moved.set_departure(new.project, None)
     moved.set_arrival(new.project, None)
-    return up.up(new, progress, lambda _plan: True)
+    return up.up(new, progress, lambda _plan: True, declarations=False)
 
 
 def unfenceable_reason(cluster: Cluster) -> str | None:
@@ -138,7 +141,7 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
         intent.begin(old.project, "move", departure.primary)  # `up` makes that node the primary again
     moved.set_arrival(old.project, None)
     moved.set_departure(old.project, None)
-    return up.up(old, progress, lambda _plan: True)
+    return up.up(old, progress, lambda _plan: True, declarations=False)
 
 
 def uncopied_slots(old: Cluster) -> Sequence[str]:
@@ -181,6 +184,9 @@ def _files(old: Cluster, folder: Path, options: InitOptions) -> dict[str, str]:
         name=options.name or name_from(folder),
         database=spec.database,
         owner=spec.owner,
+        extensions=spec.extensions,
+        databases=spec.databases,
+        roles=spec.roles,
         nodes=renamed,
         parameters=spec.parameters,
         hosts=replace(new_spec.hosts, followers=names, allow=_client_networks(spec)),
@@ -200,7 +206,7 @@ def _client_networks(spec: ClusterSpec) -> tuple[str, ...]:
 
 def _with_passwords_of(old: str, new: str) -> str:
     """The text of a new `.env`, with the values of an old one; CLUSTER_ID keeps its new value."""
-    known = {line.partition("=")[0]: line for line in old.splitlines() if "=" in line and line[0] != "#"}
+    known = {found[1]: line for line in old.splitlines() if (found := _ASSIGNMENT.match(line))}
     lines = (
         known.get(key, line) if (key := line.partition("=")[0]) != _CLUSTER_ID_KEY else line
         for line in new.splitlines()
@@ -218,7 +224,8 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
     """Clone the old cluster into the new one, then stop the old one permanently."""
     old_engine, new_engine, runtime = _engine(old), _engine(new), new.runtime
     if intent.read(old.project):
-        up.up(old, progress, lambda _plan: True)  # an earlier move was interrupted while it stopped the nodes
+        # An earlier move was interrupted while it stopped the nodes.
+        up.up(old, progress, lambda _plan: True, declarations=False)
     primary = _primary(old)
     endpoint = old.runtime.endpoint(primary)
     _check_target(new, endpoint)

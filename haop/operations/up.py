@@ -13,7 +13,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
-from haop.operations import render, status
+from haop.operations import declared, render, status
 from haop.operations import restart as restarts
 from haop.project import intent
 from haop.project.audit import audited
@@ -31,7 +31,13 @@ def refuse(_plan: Sequence[str]) -> bool:
 
 
 def up(
-    cluster: Cluster, progress: Progress, consent: Consent = refuse, *, prune: bool = False, accept_loss: bool = False
+    cluster: Cluster,
+    progress: Progress,
+    consent: Consent = refuse,
+    *,
+    prune: bool = False,
+    accept_loss: bool = False,
+    declarations: bool = True,
 ) -> status.Assessment:
     """Start, clone or rejoin what is not running, apply `haop.toml` and `.env`, and verify replication.
 
@@ -41,12 +47,15 @@ def up(
         consent: called before a running service is restarted or removed; a refused restart becomes a finding.
         prune: whether to remove the nodes and services that are no longer in `haop.toml`.
         accept_loss: over hosts, whether to start although a node that cannot be read may have later data.
+        declarations: whether to apply the further roles and databases, and the extensions; a repair does without.
 
     Raises:
-        Refused: a condition is not met; nothing was started.
+        Refused: a condition is not met; nothing was started, unless only a server could show that.
         NoPrimary: no node may start as the primary, or two did.
         DeadlineExceeded: a step took too long; the next `haop up` continues from there.
     """
+    if declarations:
+        declared.check(cluster)
     engine = cluster.engine
     rearrangement = engine.plan_host_changes()
     moves = rearrangement.plan if rearrangement else ()
@@ -86,6 +95,8 @@ def up(
         assessment = _restart_outdated(cluster, outdated, progress, consent)
         if not any(finding.code == _RESTART_NEEDED for finding in assessment.findings):
             render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again
+        if declarations:  # after the restarts: an extension may need their image, or their libraries
+            declared.converge(cluster, progress)
         # These leave the health, and with it the exit code, as it is.
         warnings = orphans.findings(() if prune else orphan_names)
         warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))

@@ -65,7 +65,7 @@ class Pooler(Sidecar):
         """The service's role may only look up the verifiers of other roles."""
         password = derived_password(context.secrets["POSTGRES_PASSWORD"], POOLER)
         size = self.size or pool_size(context.max_connections, len(poolers(context.sidecars)))
-        secrets = {"password": f"{password}\n", "size": f"{size}\n"}
+        secrets = {"password": f"{password}\n", "size": f"{size}\n", "databases": "\n".join((*context.databases, ""))}
         if context.authority:
             certificate, key = context.certify(self.name)
             secrets |= {"ca.crt": context.authority, "server.crt": certificate, "server.key": key}

@@ -16,7 +16,7 @@ from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
 from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
-from haop.pooler.config import Pooler, poolers
+from haop.pooler.config import READS, Pooler, poolers
 from haop.postgres import roles
 from haop.postgres.connection import Login, Unanswered, connected, query
 from haop.runtimes.base import Runtime
@@ -32,6 +32,15 @@ _HEAD = 60  # characters
 
 
 class PoolerFeature(Feature):
+    def before_up(self, cluster: Cluster) -> None:
+        """Refuse a database that clients could not reach, because its name means something else to the pooler."""
+        spec = cluster.project.spec
+        names = {database.name for database in spec.all_databases}
+        taken = {f"{name}{READS}" for name in names} | ({"pgbouncer"} - {spec.database})
+        if poolers(spec.sidecars) and (clashing := sorted(names & taken)):
+            hint = f"choose another name in haop.toml: pgbouncer is its console, NAME{READS} a standby's database NAME"
+            raise Refused(f"the pooler needs the name {clashing[0]} for itself", hint=hint)
+
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Create the pooler's role and function on the primary, and wait until the pooler leads there."""
         if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):

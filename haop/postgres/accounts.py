@@ -1,11 +1,14 @@
 """The roles that haop logs in as, in every cluster."""
 
+from collections.abc import Collection
 from dataclasses import replace
 
+from haop.errors import BadConfiguration, Refused
 from haop.model import settings as session
+from haop.model.config.table import nearest
 from haop.postgres.connection import Login
 from haop.postgres.roles import READER
-from haop.project import Project, Secrets
+from haop.project import CONFIG, ENV, Project, Secrets, require_usable
 
 
 class Accounts:
@@ -14,6 +17,7 @@ class Accounts:
     def __init__(self, project: Project, secrets: Secrets) -> None:
         self._spec = project.spec
         self._secrets = secrets
+        self._env = project.root / ENV
         self._authority = project.tls / "ca.crt"
 
     @property
@@ -46,3 +50,41 @@ class Accounts:
             database=self._spec.database,
             ca=self.admin.ca,
         )
+
+    def declared(self, database: str, role: str) -> Login:
+        """A role of `haop.toml`, as its application connects to a database.
+
+        Raises:
+            Refused: the role is not declared, or has no password.
+        """
+        self.require_declared(role)
+        return Login(user=role, password=self.passwords([role])[role], database=database, ca=self.admin.ca)
+
+    def require_declared(self, role: str) -> None:
+        """Raise `Refused` unless `haop.toml` has the role."""
+        if role not in (known := (self._spec.owner, *self._spec.roles)):
+            hint = f"declare it under [[roles]], then: haop up; declared: {', '.join(known)}"
+            raise Refused(f"{CONFIG} has no role {role!r}{nearest(role, known)}", hint=hint)
+
+    def passwords(self, roles: Collection[str]) -> dict[str, str]:
+        """The passwords of declared roles. They are checked only here, so that a missing one cannot hinder a failover.
+
+        Raises:
+            BadConfiguration: names each key that `.env` lacks.
+        """
+        keys, values = {role: self._spec.password_key(role) for role in roles}, self._secrets.values
+        if missing := [key for key in keys.values() if not values.get(key)]:
+            lines = " ".join(f'"{key}=$(openssl rand -hex 24)"' for key in missing)
+            raise BadConfiguration(
+                f"{self._env}: {' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing or empty",
+                hint=f"if the role exists, add its password; for a new one: printf '\\n%s\\n' {lines} >> {ENV}",
+            )
+        for key in keys.values():
+            require_usable(self._env, key, values[key])
+        return {role: values[key] for role, key in keys.items()}
+
+    @property
+    def known_passwords(self) -> dict[str, str]:
+        """The passwords of the owner and of the further roles, as far as `.env` has them."""
+        values, roles = self._secrets.values, (self._spec.owner, *self._spec.roles)
+        return {role: password for role in roles if (password := values.get(self._spec.password_key(role)))}

@@ -58,12 +58,17 @@ def ensure_reader(connection: BoundedConnection, password: str) -> None:
     connection.execute(query("reader"))
 
 
-def ensure_passwords(connection: BoundedConnection, passwords: Mapping[str, str]) -> tuple[str, ...]:
-    """Set the passwords of these roles; returns the roles whose password was changed."""
+def differing_passwords(connection: BoundedConnection, passwords: Mapping[str, str]) -> tuple[str, ...]:
+    """Those of these roles that exist, and have no SCRAM verifier of their password."""
     found = connection.execute(
         "SELECT rolname, coalesce(rolpassword, '') FROM pg_authid WHERE rolname = ANY(%s)", [list(passwords)]
     ).fetchall()
-    changed = tuple(name for name, stored in found if not _is_current(stored, name, passwords[name]))
+    return tuple(name for name, stored in found if not _is_current(stored, name, passwords[name]))
+
+
+def ensure_passwords(connection: BoundedConnection, passwords: Mapping[str, str]) -> tuple[str, ...]:
+    """Set the passwords of these roles; returns the roles whose password was changed."""
+    changed = differing_passwords(connection, passwords)
     _disable_logging(connection)
     for name in changed:
         # Do not wait for a synchronous standby: it may need this password to connect.

@@ -75,11 +75,16 @@ class Secrets:
             if not values.get(key):
                 hint = f"add {key}=... to {source}{nearest(key, [k for k in values if k not in keys])}"
                 raise BadConfiguration(f"{source}: {key} is missing or empty", hint=hint)
-            unusable = _UNUSABLE_IN_NAMES if key.endswith("_USER") else _UNUSABLE
-            if problems := [name for letter, name in unusable.items() if letter in str(values[key])]:
-                raise BadConfiguration(f"{source}: {key} contains {problems[0]}", hint="choose a value without it")
+            require_usable(source, key, str(values[key]))
         complete = {key: value or "" for key, value in values.items()}
         return cls(**{key.lower(): complete[key] for key in keys}, values=complete)
+
+
+def require_usable(source: Path, key: str, value: str) -> None:
+    """Raise `BadConfiguration` if a value of `.env` has a character that a passfile cannot hold."""
+    unusable = _UNUSABLE_IN_NAMES if key.endswith("_USER") else _UNUSABLE
+    if problems := [name for letter, name in unusable.items() if letter in value]:
+        raise BadConfiguration(f"{source}: {key} contains {problems[0]}", hint="choose a value without it")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

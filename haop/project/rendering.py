@@ -94,6 +94,8 @@ def compose(
         "session": settings.options(settings.session_settings(spec.postgres)),
         "database": spec.database,
         "owner": spec.owner,
+        "roles": spec.roles,
+        "databases": spec.all_databases,
         "own_parameters": sorted(OWN_PARAMETERS),
         "confirming": quorum(node.name for node in spec.nodes[1:]) if spec.durability is Durability.SYNC else "",
         "patroni": False,
@@ -134,6 +136,8 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
         "cluster": spec.name,
         "database": spec.database,
         "owner": spec.owner,
+        "roles": spec.roles,
+        "databases": spec.all_databases,
         "confirming": "",
         "patroni": True,
         "session": settings.options(settings.session_settings(spec.postgres)),
@@ -155,6 +159,9 @@ def project(spec: ClusterSpec) -> dict[str, str]:
         durability=spec.durability,
         database=spec.database,
         owner=spec.owner,
+        extensions=spec.extensions,
+        databases=spec.databases,
+        roles=[role for role in spec.roles if role not in {database.owner for database in spec.databases}],
         nodes=spec.nodes,
         parameters=spec.parameters,
         require_tls=spec.require_tls,
@@ -167,6 +174,7 @@ def project(spec: ClusterSpec) -> dict[str, str]:
         kinds=[kind.name for kind in sidecar_kinds()],
     )
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
+    keys += map(spec.password_key, spec.roles)
     env = environment.get_template("project/env.j2")
     shape = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}
     return {

@@ -15,6 +15,7 @@ _NAMES = (
     "database.owner", "nodes.name", "nodes.host", "nodes.volume", "hosts.name", "hosts.address", "etcd.hosts",
     "etcd.version", "backup.repository", "backup.host", "monitoring.host", "notify.host", "local.bindir", "local.user",
     "endpoint.service", "offsite.region", "compose.image", "offsite.image", "redis.image", "web.image",
+    "database.extensions", "databases.name", "databases.owner", "databases.extensions", "roles.name",
 )  # fmt: skip
 # The tables and keys whose values stay, as far as `Redactor.text` allows.
 _SETTINGS = (

@@ -12,6 +12,8 @@ from haop.errors import HaopError, Refused
 from haop.model.diagnosis import DiskFacts, Gap
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Service, ServiceState
 
+PASSFILE_LINES = "HAOP_PASSFILE_LINES"
+
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
@@ -215,6 +217,8 @@ class Runtime(Protocol):
         self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool
     ) -> tuple[str, ...] | None:
         """The command that runs psql in a node's container, without any secret; None if there is no such command.
+
+        The command takes the passwords of further roles from its variable `PASSFILE_LINES`.
 
         Raises:
             HaopError: the node is not running.

@@ -99,7 +99,9 @@ raise_file_limit() {
 }
 
 # The settings that `haop up` changes by a reload: a restart would disconnect all clients.
-reloadable_settings() { cat "$HAOP_SECRETS/password" "$HAOP_SECRETS/size" "$HAOP_SECRETS"/*.crt 2>/dev/null || true; }
+reloadable_settings() {
+    cat "$HAOP_SECRETS/password" "$HAOP_SECRETS/size" "$HAOP_SECRETS/databases" "$HAOP_SECRETS"/*.crt 2>/dev/null || true
+}
 
 apply_settings() {
     applied=$(reloadable_settings)

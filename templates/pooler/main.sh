@@ -39,7 +39,7 @@ serve() {
             start
         fi
         before=$now now=$(reloadable_settings)  # two equal reads: no write is in progress
-        if [ "$now" = "$before" ] && [ "$now" != "$applied" ]; then apply_settings; reload; fi
+        if [ "$now" = "$before" ] && [ "$now" != "$applied" ]; then apply_settings; reload; route_reads || true; fi
         sleep 1 &
         wait "$!" || true  # a signal interrupts wait, but not a foreground program
     done

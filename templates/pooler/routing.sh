@@ -70,10 +70,11 @@ remove_standby() {
 # Several loops may run this concurrently, so each checks the result again.
 route_reads() {
     while place=$(cat "$state"/standby-* "$state"/primary-* 2>/dev/null | head -n 1) && [ "$place" ]; do
-        line="${HAOP_DATABASE}_read = $place dbname=$HAOP_DATABASE$lookup"
-        if [ "$line" = "$(cat "$state/reads")" ]; then return; fi
+        names=$(cat "$HAOP_SECRETS/databases" 2>/dev/null) || names=  # missing in a container of an earlier release
+        routes=$(printf '%s\n' "${names:-$HAOP_DATABASE}" | sed "s/.*/&_read = $place dbname=&$lookup/")
+        if [ "$routes" = "$(cat "$state/reads")" ]; then return; fi
         new=$(mktemp "$state/new.XXXXXX") || return 1
-        if ! echo "$line" >"$new" || ! mv "$new" "$state/reads"; then
+        if ! echo "$routes" >"$new" || ! mv "$new" "$state/reads"; then
             rm -f "$new"
             return 1
         fi

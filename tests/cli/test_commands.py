@@ -38,7 +38,9 @@ ESCAPE = "\x1b"
 SPEC_KEYS = {
     "endpoint": {"port", "replica_port", "listen", "allow", "enabled"},
     "cluster": {"name", "postgres", "runtime", "engine", "durability", "sync_strict", "environment"},
-    "database": {"name", "owner", "require_tls"},
+    "database": {"name", "owner", "require_tls", "extensions"},
+    "databases": {"name", "owner", "extensions"},
+    "roles": {"name"},
     "nodes": {"name", "port"},
     "guard": {"enabled", "stopped_after", "salvage", "rebuild", "metrics"},
     "objectives": {"write_recovery", "read_recovery", "lost_writes"},
@@ -170,7 +172,7 @@ def test_init_options_reach_haop_toml(haop: Haop, folder: Path) -> None:
 
 def uncommented(text: str) -> str:
     """haop.toml with all its commented-out tables and keys enabled."""
-    return re.sub(r"^# (\[[\w.]+\]|\w+ = )", r"\1", text, flags=re.MULTILINE)
+    return re.sub(r"^# (\[+[\w.]+\]|\w+ = )", r"\1", text, flags=re.MULTILINE)
 
 
 @pytest.mark.quick
@@ -183,7 +185,8 @@ def test_haop_toml_names_every_key_and_all_of_them_load(
     text = text.replace('durability = "async"', 'durability = "sync"')  # for sync_strict
     wanted = {**SPEC_KEYS, **RUNTIME_KEYS[runtime]}
     document = tomllib.loads(text)
-    assert {name: set(document[name][0] if name == "nodes" else document[name]) for name in wanted} == wanted
+    arrays = {"nodes", "databases", "roles"}
+    assert {name: set(document[name][0] if name in arrays else document[name]) for name in wanted} == wanted
     assert document.keys() == wanted.keys() | {"postgres"}
     if left_out:
         head, web = text.split("\n[web]", 1)

@@ -30,6 +30,8 @@ KIT = {path: tree for path, tree in SOURCES.items() if path.is_relative_to(PACKA
 
 _COMMON = """
 database = {name = "shop", owner = "shop"}
+databases = [{name = "wiki", owner = "wiki"}]
+roles = [{name = "reports"}]
 nodes = [{name = "db1", port = 5432}, {name = "db2", port = 5433}]
 """
 # Together these make haop read every key: an optional table is read only if it is present.

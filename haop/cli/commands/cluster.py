@@ -55,9 +55,10 @@ def up(
     """Start or update the cluster to match haop.toml and .env.
 
     A new cluster: initialises the first node, creates roles and the database, clones the standbys. A running cluster:
-    changes only what differs: settings, passwords, roles, the database, slots, nodes. Asks before a restart; without a
-    terminal and without --yes it only lists what needs one. An interrupted drill or switchover is repaired first. At
-    the end, every standby has replayed a token written on the primary. If haop up is killed, run it again to finish.
+    changes only what differs: settings, passwords, roles, databases, extensions, slots, nodes. Asks before a restart;
+    without a terminal and without --yes it only lists what needs one. An interrupted drill or switchover is repaired
+    first. At the end, every standby has replayed a token written on the primary. If haop up is killed, run it again to
+    finish.
 
     On a terminal it offers, once, to start the guard at boot (haop guard install). With --yes it neither asks nor
     installs.

@@ -63,12 +63,22 @@ def psql(
         typer.Option("--command", "-c", metavar="SQL", help="Run this statement and exit; repeatable."),
     ] = None,
     database: Annotated[
-        str | None, typer.Option("--database", "--dbname", "-d", help="Another database; needs --superuser.")
+        str | None,
+        typer.Option(
+            "--database",
+            "--dbname",
+            "-d",
+            metavar="NAME",
+            help="Another database; one that is not in haop.toml may need --superuser.",
+        ),
     ] = None,
     username: Annotated[
         str | None,
         typer.Option(
-            "--username", "-U", metavar="ROLE", help="postgres is --superuser; psql asks for another role's password."
+            "--username",
+            "-U",
+            metavar="ROLE",
+            help="Another role. postgres is --superuser; psql asks for a password that .env lacks.",
         ),
     ] = None,
     superuser: Annotated[
@@ -77,9 +87,9 @@ def psql(
 ) -> None:
     """Open psql on the application's database.
 
-    Connects as the owner of that database. Uses psql of this machine, or the one in the node's container. The options
-    of psql work, except host and port; arguments after -- are passed on unread. Tables that you create belong to the
-    application.
+    Connects as the owner of that database, or of the one of --database. Uses psql of this machine, or the one in the
+    node's container. The options of psql work, except host and port; arguments after -- are passed on unread. Tables
+    that you create belong to the application.
 
     With --superuser, search_path is empty, so that a function left by the application's owner cannot run with your
     rights. Write the schema: public.orders, \\dt public.*, CREATE EXTENSION pg_stat_statements SCHEMA public.
@@ -97,6 +107,7 @@ def psql(
       haop psql -tAc "SELECT count(*) FROM orders"
       haop psql db2 --csv -v ON_ERROR_STOP=1 -f report.sql
       haop psql --superuser -c "SELECT * FROM pg_stat_replication"
+      haop psql -d wiki -U reports
       haop psql < changes.sql
     """
     from haop.connect import psql as operation
@@ -104,7 +115,8 @@ def psql(
 
     cluster = _open_as_same_user(ctx)
     spec, given = cluster.project.spec, ctx.meta[_PSQL_OPTIONS]
-    if node in {spec.database, "postgres"} - {each.name for each in spec.nodes} and not database:  # psql DBNAME
+    names = {"postgres", *(each.name for each in spec.all_databases)}
+    if node in names - {each.name for each in spec.nodes} and not database:  # psql DBNAME
         node, database = None, node
     if sum((node is not None, primary, standby)) > 1:
         raise Refused("give only one of: a node, --primary, --standby")
@@ -112,8 +124,12 @@ def psql(
         raise Refused(f"--superuser is the role {SUPERUSER}, not {username}", hint="omit --superuser or -U")
     role = operation.NodeRole.STANDBY if standby else operation.NodeRole.PRIMARY
     chosen = cluster.require_node(node) if node else operation.choose(cluster, role)
-    if given.has("-l", "--list"):  # psql would connect to the database postgres, which is closed to the owner
-        database = database or spec.database
+    default_database, user = spec.database_and_role(database, username)
+    # With --list, psql would connect to the database postgres, which is closed to the owner.
+    if given.has("-l", "--list") or default_database != spec.database:
+        database = default_database
+    if user in spec.roles and not (superuser or spec.compatibility.psql_superuser):
+        username = user
     if not cluster.runtime.psql():
         _bring_file_into_container(given)
     login = [f"--{name}={value}" for name, value in (("dbname", database), ("username", username)) if value]
@@ -124,7 +140,7 @@ def psql(
     elif superuser or username == SUPERUSER:
         code = _psql_as_superuser(run)
     else:
-        code = _psql_as_owner(run, username or spec.owner)
+        code = _psql_as_owner(run, user)
     if code:
         raise typer.Exit(1)
 
@@ -153,6 +169,14 @@ def dsn(
             help="Driver. go: pgx; go-pq: lib/pq; node: postgres.js; env: variables for a shell or an env_file.",
         ),
     ] = "libpq",
+    database: Annotated[
+        str | None,
+        typer.Option("--database", "-d", metavar="NAME", help="A database of haop.toml; default: the role's."),
+    ] = None,
+    username: Annotated[
+        str | None,
+        typer.Option("--username", "-U", metavar="ROLE", help="A role of haop.toml; default: the database's owner."),
+    ] = None,
     read: Annotated[bool, typer.Option("--read", help="For reading: prefer a standby.")] = False,
     origin: Annotated[
         Literal["host", "network"],
@@ -178,25 +202,27 @@ def dsn(
     By default it contains all nodes, and the driver finds the primary. node-postgres, Prisma and lib/pq take only one
     host: they need --route endpoint, whose one address always leads to the primary.
 
-    The user is the owner of the application's database. Without --show-password, most drivers read the password from
-    PGPASSWORD or the file in PGPASSFILE (Django: from DATABASE_PASSWORD).
+    By default it is for the application's database and its owner. Without --show-password, most drivers read the
+    password from PGPASSWORD or the file in PGPASSFILE (Django: from DATABASE_PASSWORD).
 
     \b
     Examples:
       haop dsn --format jdbc --from network
       haop dsn --format node-postgres --route endpoint
+      haop dsn --database wiki --route pooler
       haop dsn --script /etc/shop/ca.crt | ssh root@app sh
       psql "$(haop dsn)"
       (set -a; eval "$(haop dsn --read --format env --show-password)"; pg_dump > shop.sql)
     """
     from haop.cli.output.console import ERR, print_json
     from haop.connect import formats
-    from haop.connect.dsn import ROUTES, for_remote_client
+    from haop.connect.dsn import ROUTES, chosen, for_remote_client
 
     if script is not None and (as_json or origin == "network"):
         raise Refused("--script prints a script for another machine", hint="omit --json and --from network")
     cluster = open_cluster(ctx)
-    target = ROUTES[route](cluster, read=read, network=origin == "network", show_password=show_password)
+    of = chosen(cluster, database, username)
+    target = ROUTES[route](cluster, read=read, network=origin == "network", show_password=show_password, of=of)
     if script is None:
         text = formats.FORMATS[form](target)
     else:
@@ -219,7 +245,8 @@ def dsn(
         )
         return
     typer.echo(text)
-    for remark in (*_dsn_remarks(target, form, origin), *(_script_remarks(cluster, target) if script else ())):
+    remarks = (*_login_remarks(cluster, target, of[0]), *_dsn_remarks(target, form, origin))
+    for remark in (*remarks, *(_script_remarks(cluster, target) if script else ())):
         ERR.print(remark, style="dim", soft_wrap=True)
 
 
@@ -296,11 +323,17 @@ def _script_remarks(cluster: "Cluster", target: "Target") -> "Iterator[str]":
         yield "unless that machine is a host, its address must be in allow under [patroni] in haop.toml"
 
 
+def _login_remarks(cluster: "Cluster", target: "Target", database: str) -> "Iterator[str]":
+    spec, role = cluster.project.spec, target.user
+    if target.password is None:
+        yield f"the password is {spec.password_key(role)} in .env; to include it: --show-password"
+    if spec.database_and_role(database, None)[1] != role:
+        yield f'{role} does not own {database}, so it needs: GRANT CONNECT ON DATABASE "{database}" TO "{role}"'
+
+
 def _dsn_remarks(target: "Target", form: str, origin: str) -> "Iterator[str]":
     from haop.connect.formats import remarks
 
-    if target.password is None:
-        yield "the password is DATABASE_PASSWORD in .env; to include it: --show-password"
     yield from remarks(target, form)
     if target.ca and origin == "network":
         yield f"haop's services have the certificate at {target.ca}; in other containers, mount .haop/tls/ca.crt there"

@@ -41,6 +41,13 @@ def check(
         str | None,
         typer.Option(metavar="URL", callback=_validate_url, help="Health endpoint of an application to check."),
     ] = None,
+    database: Annotated[
+        str | None, typer.Option("--database", "-d", metavar="NAME", help="Compare only the tables of this database.")
+    ] = None,
+    username: Annotated[
+        str | None,
+        typer.Option("--username", "-U", metavar="ROLE", help="Check that this role of haop.toml can connect."),
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Verify replication, table contents and access on all nodes.
@@ -55,6 +62,7 @@ def check(
       replication-role  the replication role can only replicate
       tls               every node and every replication connection uses TLS, if the PostgreSQL build has it
       pg_hba            every line requires scram-sha-256 or rejects, on every node
+      login             the owner of each of the [[databases]], or the role of --username, can connect on every node
       rows, contents    every table has the same number of rows on all nodes; with --contents, the same contents
       others            other findings of haop status: archiving fails, an application cannot connect or write
       application       with --url: the endpoint reports the databases correctly, and the application uses the primary
@@ -66,6 +74,7 @@ def check(
     \b
     Examples:
       haop check
+      haop check --database wiki --username reports
       haop check --url http://127.0.0.1:8000/api/health/
       haop check --contents --json | jq '.checks[] | select(.outcome != "ok")'
     """
@@ -77,7 +86,8 @@ def check(
 
     cluster = open_cluster(ctx)
     try:
-        _show(cluster.project.spec, operation(cluster, Steps(), contents=contents, url=url), as_json=as_json)
+        checked = operation(cluster, Steps(), contents=contents, url=url, database=database, role=username)
+        _show(cluster.project.spec, checked, as_json=as_json)
     except HaopError as error:
         if as_json:
             document = check_table.no_primary_document(cluster.project.spec, observe(cluster))

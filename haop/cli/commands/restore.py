@@ -36,7 +36,15 @@ SchemasOption = Annotated[
 ]
 DatabaseOption = Annotated[
     str | None,
-    typer.Option("--database", metavar="NAME", help="Database of --table and --schema; default: the application's."),
+    typer.Option(
+        "--database", "-d", metavar="NAME", help="Database of --table and --schema; default: the application's."
+    ),
+]
+UsernameOption = Annotated[
+    str | None,
+    typer.Option(
+        "--username", "-U", metavar="ROLE", help="Role of haop.toml that gets these tables; default: the owner."
+    ),
 ]
 
 
@@ -60,6 +68,7 @@ def restore(
     table: TablesOption = None,
     schema: SchemasOption = None,
     database: DatabaseOption = None,
+    username: UsernameOption = None,
     accept_loss: AcceptLossOption = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -80,14 +89,16 @@ def restore(
     \b
     Examples:
       haop restore --table public.orders --to-time "2026-01-31 12:00"
+      haop restore --table pages --database wiki --latest
       haop restore --to-name before-migration-42 --dry-run
       haop restore --latest
     """
     target = parse_target(to_time, to_name, to_lsn, latest=latest)
-    partial = bool(table or schema) or database is not None
+    partial = bool(table or schema) or database is not None or username is not None
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore", guarded=True)
     if partial:
-        selection = _parse_selection(table or [], schema or [], database, cluster.project.spec.database)
+        default, _ = cluster.project.spec.database_and_role(None, username)
+        selection = _parse_selection(table or [], schema or [], database, default, username)
         _restore_tables(cluster, target, selection, accept_loss=accept_loss, dry_run=dry_run)
     else:
         _restore_cluster(cluster, target, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
@@ -184,9 +195,9 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool,
 
 
 def _parse_selection(
-    tables: Sequence[str], schemas: Sequence[str], database: str | None, default: str
+    tables: Sequence[str], schemas: Sequence[str], database: str | None, default: str, role: str | None
 ) -> "TableSelection":
-    """The tables and schemas that these options select; `default` is the application's database.
+    """The tables and schemas that these options select; `default` is the database without --database.
 
     Raises:
         Refused: nothing is named, a name is invalid, or a schema is a system schema.
@@ -195,7 +206,8 @@ def _parse_selection(
     from haop.errors import Refused
 
     if not tables and not schemas:
-        raise Refused("--database needs --table or --schema", hint="for all of a database, name each of its schemas")
+        option = "--username" if database is None else "--database"
+        raise Refused(f"{option} needs --table or --schema", hint="for all of a database, name each of its schemas")
     for text in (*tables, *schemas, default if database is None else database):
         if not text or re.search("[\0\ud800-\udfff]", text):
             raise Refused(f"{text!r} is no name", hint="a name is not empty, and is valid UTF-8")
@@ -203,6 +215,7 @@ def _parse_selection(
         [*dict.fromkeys(map(_parse_table_name, tables))],
         [*dict.fromkeys(map(_parse_schema_name, schemas))],
         database or default,
+        role,
     )
     for schema in (*(schema for schema, _ in selection.tables), *selection.schemas):
         if schema.startswith("pg_") or schema == "information_schema":
@@ -230,7 +243,11 @@ def _restore_tables(
         OUT.print(f"plan: copy {what} from {choice.summary}, with backup {choice.backup.id}", soft_wrap=True)
         return
     restored = tables.execute(cluster, recovery, selection, Steps())
-    where = [f"  in the database {selection.database}, owned by {restored.owner}"] if is_other_database else []
+    where = (
+        [f"  in the database {selection.database}, owned by {restored.owner}"]
+        if is_other_database or selection.role
+        else []
+    )
     rows = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
     for line in (*rows, *where, *_contents(restored), *_next_steps(restored)):
         OUT.print(line, soft_wrap=True, emoji=False)

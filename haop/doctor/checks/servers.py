@@ -100,7 +100,9 @@ def password_differs(facts: Facts) -> Results:
 
 def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, str]]:
     """For each role, the key of its password in `.env`, and the password."""
+    keys = {role: facts.spec.password_key(role) for role in facts.spec.roles}
     return {
+        **{role: (key, secrets.values[key]) for role, key in keys.items() if secrets.values.get(key)},
         "postgres": ("POSTGRES_PASSWORD", secrets.postgres_password),
         facts.spec.owner: ("DATABASE_PASSWORD", secrets.database_password),
         secrets.replication_user: ("REPLICATION_PASSWORD", secrets.replication_password),
@@ -111,16 +113,16 @@ def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, 
 
 @_check("database-missing", "the application's database exists", why=_CHANGED)
 def database_missing(facts: Facts) -> Results:
-    """A missing application database, or one with another owner."""
+    """A database of haop.toml that is missing, or has another owner."""
     yield from facts.primary_gaps()
     if not (primary := _primary(facts)):
         return
-    name, owner = facts.spec.database, facts.spec.owner
-    if name not in primary.databases:
-        yield error(f"there is no database {name}", hint="create it: haop up")
-    elif primary.databases[name] != owner and "superuser" not in primary.privileges.get(owner, ""):
-        hint = f"ALTER DATABASE {name} OWNER TO {owner}, or correct database.owner in haop.toml"
-        yield warning(f"the database {name} belongs to {primary.databases[name]}, not to {owner}", hint=hint)
+    for name, owner in ((each.name, each.owner) for each in facts.spec.all_databases):
+        if name not in primary.databases:
+            yield error(f"there is no database {name}", hint="create it: haop up")
+        elif primary.databases[name] != owner and "superuser" not in primary.privileges.get(owner, ""):
+            hint = f"ALTER DATABASE {name} OWNER TO {owner}, or correct its owner in haop.toml"
+            yield warning(f"the database {name} belongs to {primary.databases[name]}, not to {owner}", hint=hint)
 
 
 @_check(

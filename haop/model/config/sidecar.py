@@ -21,6 +21,7 @@ class SidecarContext:
     image: str  # of the nodes
     database: str
     owner: str
+    databases: tuple[str, ...]  # all of haop.toml
     max_connections: int  # of each node
     sidecars: Mapping[str, "Sidecar"]  # all sidecars by name, including itself
     secrets: Mapping[str, str] = field(repr=False)  # the keys of `.env`, with their values

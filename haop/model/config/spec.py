@@ -10,6 +10,15 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Self
 
+from haop.model.config.databases import (
+    SQL_NAME,
+    SQL_NAME_RULE,
+    DatabaseSpec,
+    databases_from,
+    extensions_from,
+    password_key,
+    roles_from,
+)
 from haop.model.config.deployment import COMPOSE, DEPLOYMENTS, HOSTS, Deployment
 from haop.model.config.drills import PAGES, Objectives, PagesSpec
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
@@ -36,9 +45,6 @@ _IGNORED = {"local": (), "compose": ("local",), "hosts": ("guard", "local")}  # 
 _WORD = re.compile(r"[A-Za-z]+")
 _ANY_FOLDER = re.compile(r".+", re.DOTALL)
 _NODE_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
-# Of the database and its owner. They are quoted in scripts and SQL, and unescaped in URLs.
-SQL_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
-_SQL_NAME_RULE = "letters a-z and A-Z, digits, _, - and dots, at most 63"
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*|/[^\n:]+")
 
 
@@ -108,6 +114,9 @@ class ClusterSpec:
     environment: str = "test"
     database: str = "app"
     owner: str = "app"
+    extensions: tuple[str, ...] = ()  # of that database
+    databases: tuple[DatabaseSpec, ...] = ()  # further ones
+    roles: tuple[str, ...] = ()  # further ones, with the owners of the further databases
     require_tls: bool = False  # of all clients
     objectives: Objectives = field(default_factory=Objectives)
     drill_every_seconds: float = 0.0  # the intended interval between drills; 0: none
@@ -172,6 +181,23 @@ class ClusterSpec:
         """The sidecars whose containers belong to the application's Compose project."""
         return frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of)
 
+    @property
+    def all_databases(self) -> tuple[DatabaseSpec, ...]:
+        """The application's database, then the further ones."""
+        return DatabaseSpec(self.database, self.owner, self.extensions), *self.databases
+
+    def password_key(self, role: str) -> str:
+        """The key of `.env` with the password of the owner, or of a further role."""
+        return "DATABASE_PASSWORD" if role == self.owner else password_key(role)
+
+    def database_and_role(self, database: str | None, role: str | None) -> tuple[str, str]:
+        """Complete the choice of a command: a database's role is its owner, a role's database the first that it owns.
+
+        Where there is none, it is the application's.
+        """
+        database = database or next((each.name for each in self.all_databases if each.owner == role), self.database)
+        return database, role or next((each.owner for each in self.databases if each.name == database), self.owner)
+
     def node(self, name: str) -> NodeSpec:
         """The node of that name.
 
@@ -200,6 +226,12 @@ class ClusterSpec:
         _check_engine(engine, runtime)
         hosts_spec = HostsSpec.from_tables(top) if runtime == HOSTS.runtime else NO_HOSTS
         sidecars = _sidecars(top, kinds or (), runtime, hosts_spec)
+        first = DatabaseSpec(
+            database.name("name", SQL_NAME, SQL_NAME_RULE),
+            database.name("owner", SQL_NAME, SQL_NAME_RULE),
+            extensions_from(database),
+        )
+        databases = top.tables("databases", required=False)
         spec = cls(
             name=cluster.name("name", _NODE_NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
             postgres=cluster.choice("postgres", POSTGRES_VERSIONS),
@@ -208,8 +240,11 @@ class ClusterSpec:
             durability=Durability(cluster.choice("durability", tuple(map(str, Durability)), "async")),
             sync_strict=cluster.flag("sync_strict", default=False),
             environment=cluster.choice("environment", ENVIRONMENTS, "test"),
-            database=database.name("name", SQL_NAME, _SQL_NAME_RULE),
-            owner=database.name("owner", SQL_NAME, _SQL_NAME_RULE),
+            database=first.name,
+            owner=first.owner,
+            extensions=first.extensions,
+            databases=databases_from(databases, first),
+            roles=roles_from(top.tables("roles", required=False), databases, first.owner),
             require_tls=database.flag("require_tls", default=bool(hosts_spec)),
             nodes=_nodes(top, hosts_spec),
             hosts=hosts_spec,

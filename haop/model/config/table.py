@@ -59,9 +59,9 @@ class Table:
             raise SpecError(self.key(name), "expected a table")
         return Table(self.key(name), value, over_hosts=self.over_hosts)
 
-    def tables(self, name: str) -> list["Table"]:
+    def tables(self, name: str, *, required: bool = True) -> list["Table"]:
         """An array of tables."""
-        value = self._take(name, None, "[[nodes]] tables")
+        value = self._take(name, None if required else [], "[[nodes]] tables")
         if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
             raise SpecError(self.key(name), f"expected [[{name}]] tables")
         return [Table(f"{name}[{index}]", item) for index, item in enumerate(value)]

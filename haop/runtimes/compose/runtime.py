@@ -24,7 +24,7 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import ENDED, Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
 from haop.project import STATE, Project
 from haop.runtimes import fence_marker
-from haop.runtimes.base import STOP_SECONDS, Runtime, Step
+from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose import preflight, scripts
 from haop.runtimes.compose.data import ContainerData
@@ -48,7 +48,9 @@ trap 'exit 1' TERM HUP
     [ "$PGUSER" != postgres ] ||
         printf '127.0.0.1:5432:*:postgres:%s\n' "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/superuser_password")"
     printf '127.0.0.1:5432:*:%s:%s\n' "$HAOP_OWNER" "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/owner_password")"
+    printf '%s\n' "$HAOP_PASSFILE_LINES"
 } > "$PGPASSFILE"
+unset HAOP_PASSFILE_LINES
 psql "$@"
 """
 
@@ -434,6 +436,7 @@ def _psql_argv(
         "exec",
         *keyboard,
         *options,
+        *("--env", PASSFILE_LINES),  # docker takes the value from its own environment
         "--user",
         "postgres",
         container,

@@ -26,7 +26,22 @@ database_sql() {
         printf ';\nALTER DATABASE postgres OWNER TO "%s";\n' "$database_owner"  # initdb has created it
         return
     fi
-    printf ';\nCREATE DATABASE "%s" OWNER "%s";\n' "$POSTGRES_DB" "$database_owner"
-    printf 'REVOKE ALL ON DATABASE "%s" FROM PUBLIC;\n' "$POSTGRES_DB"
-    printf 'GRANT CONNECT ON DATABASE "%s" TO "%s";\n' "$POSTGRES_DB" "$HAOP_MONITOR_USER"
+    new_database_sql "$POSTGRES_DB" "$database_owner"
+}
+
+new_database_sql() {  # name, owner
+    printf ';\nCREATE DATABASE "%s" OWNER "%s";\n' "$1" "$2"
+    printf 'REVOKE ALL ON DATABASE "%s" FROM PUBLIC;\n' "$1"
+    printf 'GRANT CONNECT ON DATABASE "%s" TO "%s";\n' "$1" "$HAOP_MONITOR_USER"
+}
+
+# What else haop.toml declares, so that init scripts can use it. `haop up` sets the passwords, and explains a failure.
+create_declared() {
+    {
+        for role in $more_roles; do printf 'CREATE ROLE "%s" LOGIN;\n' "$role"; done
+        for pair in $more_databases; do new_database_sql "${pair%:*}" "${pair#*:}"; done
+    } | superuser_psql || true
+    for pair in $extensions; do
+        superuser_psql -d "${pair%:*}" -c "CREATE EXTENSION IF NOT EXISTS \"${pair#*:}\" SCHEMA public CASCADE" || true
+    done
 }
