@@ -15,6 +15,7 @@ from haop.model.config.sidecar import Sidecar
 
 # Sidecars start, and hooks run, in this order.
 FEATURES = [
+    "haop.unreplicated",
     "haop.guard",
     "haop.drills",
     "haop.backup",

@@ -123,7 +123,8 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}
     if "pg_cron" in parameters.get("shared_preload_libraries", ""):
-        parameters["cron.launch_active_jobs"] = "off"
+        # Older versions of pg_cron lack the first setting; with the second, their jobs cannot log in.
+        parameters |= {"cron.launch_active_jobs": "off", "cron.use_background_workers": "off"}
     compose = replace(spec.compose, image=options.image)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)

@@ -13,6 +13,7 @@ from haop.doctor.checks.servers import SERVERS
 from haop.doctor.checks.settings import SETTINGS
 from haop.doctor.checks.static import PROJECT
 from haop.doctor.checks.trust import TRUST
+from haop.doctor.checks.unreplicated import UNREPLICATED
 from haop.doctor.facts import Facts
 from haop.doctor.fixes import Fix
 from haop.doctor.gather import gather
@@ -22,7 +23,17 @@ from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.project import Project
 
-REGISTRY: tuple[Check[Facts], ...] = (*PROJECT, *MACHINE, *CLUSTER, *HOSTS, *SETTINGS, *SERVERS, *CONTAINERS, *TRUST)
+REGISTRY: tuple[Check[Facts], ...] = (
+    *PROJECT,
+    *MACHINE,
+    *CLUSTER,
+    *HOSTS,
+    *SETTINGS,
+    *SERVERS,
+    *UNREPLICATED,
+    *CONTAINERS,
+    *TRUST,
+)
 
 
 @dataclass(frozen=True, slots=True)

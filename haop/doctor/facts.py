@@ -70,6 +70,7 @@ class Facts:
     certificates: Mapping[str, datetime | Gap] = field(default_factory=dict)  # each server with TLS: its expiry
     pooler: str | Gap = ""  # PgBouncer's package version; "" without a pooler
     orphans: tuple[str, ...] | Gap = ()  # nodes and services that haop.toml no longer names
+    unreplicated: tuple[Finding, ...] = ()  # what a promotion would leave behind
     history: History = field(default_factory=lambda: History((), 0.0))  # of the disks
 
     @property

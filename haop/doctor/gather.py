@@ -15,6 +15,7 @@ from haop.doctor.facts import Facts
 from haop.doctor.gather_project import passwords
 from haop.errors import HaopError, Refused
 from haop.model.diagnosis import ContainerFacts, DiskFacts, Gap, MachineFacts, ServerFacts
+from haop.model.finding import Finding, not_examined
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Unreachable
@@ -24,6 +25,8 @@ from haop.pooler import feature as pooler
 from haop.postgres import binaries, examine
 from haop.project import ENV, Project
 from haop.runtimes.local import preflight
+from haop.unreplicated.findings import for_doctor
+from haop.unreplicated.survey import survey
 
 T = TypeVar("T")
 
@@ -63,6 +66,7 @@ def gather(project: Project) -> Facts:
         certificates=_with_one_reason(expiries, servers),
         pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
+        unreplicated=_unreplicated(cluster, assessment),
         history=trends.read(project),
     )
 
@@ -75,6 +79,15 @@ def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerF
 
 def _certificates(cluster: Cluster | Gap) -> Mapping[str, datetime | Gap]:
     return {"": cluster} if isinstance(cluster, Gap) else certificate_expiry.examine(cluster)
+
+
+def _unreplicated(cluster: Cluster | Gap, assessment: Assessment | Gap) -> tuple[Finding, ...]:
+    if isinstance(cluster, Gap) or isinstance(assessment, Gap) or not (primary := assessment.status.primary):
+        return ()
+    found = _attempt(lambda: survey(primary, assessment.status.standbys, cluster.accounts.admin))
+    if isinstance(found, Gap):
+        return (not_examined("what the standbys lack", found.why),)
+    return tuple(for_doctor(cluster.project.spec, found))
 
 
 def _attempt(read: Callable[[], T]) -> T | Gap:

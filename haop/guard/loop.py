@@ -5,11 +5,13 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
 from haop.cluster import Cluster, trends
 from haop.endpoint.feature import EndpointSupervisor
+from haop.errors import HaopError
 from haop.guard import process
 from haop.guard.actions import Actions
 from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of
@@ -38,6 +40,7 @@ from haop.model.status import NoAnswer
 from haop.project import CONFIG, guard_hold, intent
 from haop.system import programs
 from haop.system.clock import scaled
+from haop.unreplicated import statistics
 
 _LOG = logging.getLogger(__name__)
 # The loop's interval when idle. A missed probe, an exit or a changed answer wakes it at once.
@@ -45,6 +48,7 @@ TICK_SECONDS = 0.5
 _INSPECT_SECONDS, _HEALTHY_INSPECT_SECONDS = 1.0, 30.0
 _FENCED_SECONDS = 0.4  # less than a tick: fenced nodes are inspected in every iteration
 _STATUS_SECONDS = 5.0
+_STATISTICS_SECONDS, _ANALYSE_SECONDS = 10.0, 3600.0
 _CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
 
 
@@ -78,6 +82,7 @@ class Guard:
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
+        run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
         if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
             run_supervised("monitoring", self._run_monitoring, until, self._problems)
@@ -95,6 +100,16 @@ class Guard:
         """Runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover."""
         trends.sample(self._cluster)
         until.wait(scaled(trends.INTERVAL_SECONDS))
+
+    def _restore_statistics(self, until: threading.Event) -> None:
+        """Analyse the tables once on each new timeline. Runs in a thread of its own, because that may take minutes."""
+        done = 1  # the first timeline has had no promotion
+        while not until.wait(scaled(_STATISTICS_SECONDS)):
+            if self._position and self._position.timeline != done and not self._view.busy:
+                with suppress(HaopError):  # the next round tries again
+                    if primary := self._cluster.engine.observe().primary:
+                        statistics.restore(primary, self._cluster.accounts.admin, _ANALYSE_SECONDS)
+                        done = primary.server.timeline
 
     def _run_monitoring(self) -> None:
         """Run metrics and notifications in a separate process, so that they cannot delay a failover."""

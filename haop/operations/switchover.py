@@ -3,7 +3,7 @@
 from haop.cluster import Cluster
 from haop.cluster.feature import features, planned_stop
 from haop.engines.base import EventCallback, Switch
-from haop.errors import NoPrimary
+from haop.errors import HaopError, NoPrimary
 from haop.model.finding import Finding
 from haop.operations import status
 from haop.system.progress import Progress
@@ -28,6 +28,15 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
 def warnings(cluster: Cluster, chosen: Switch) -> list[Finding]:
     """What the features add to the plan."""
     return [finding for feature in features() for finding in feature.switchover_warnings(cluster, chosen)]
+
+
+def warnings_of_restart(cluster: Cluster) -> list[Finding]:
+    """Those for the switchover of a rolling restart; none if it is impossible, which the restart reports."""
+    try:
+        chosen = cluster.engine.switchover(None).plan
+    except HaopError:
+        return []
+    return warnings(cluster, chosen)
 
 
 def execute(

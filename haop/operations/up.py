@@ -13,7 +13,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
-from haop.operations import declared, render, status
+from haop.operations import declared, render, status, switchover
 from haop.operations import restart as restarts
 from haop.project import intent
 from haop.project.audit import audited
@@ -184,6 +184,7 @@ def _restart_plan(cluster: Cluster, changes: Restarts) -> tuple[str, ...]:
         lines.append(
             "; ".join([*steps, *([f"switch over; restart {primary} as a standby"] if primary in names else [])])
         )
+        lines += [each.message for each in switchover.warnings_of_restart(cluster)] if primary in names else []
         lines += ["then restart in place for lowered settings, the new primary first"] if changes.lowers else []
     sidecars = [name for name in changes.outdated if name not in nodes]
     return (*lines, *([f"restart {', '.join(sidecars)}"] if sidecars else []))

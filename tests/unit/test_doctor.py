@@ -15,6 +15,7 @@ from haop.backup.config import Archive
 from haop.cli.output import doctor
 from haop.doctor import fixes
 from haop.doctor.checks.cluster import CLUSTER
+from haop.doctor.checks.unreplicated import UNREPLICATED
 from haop.doctor.examination import REGISTRY, judge
 from haop.doctor.facts import Facts, GitFacts, ProjectFacts, StackFacts
 from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
@@ -254,6 +255,11 @@ def status_finding(code: str, name: str = "db2") -> Change:
     return change
 
 
+def unreplicated(code: str) -> Change:
+    finding = Finding(code=code, severity=Severity.WARNING, message="so it is", hint="do this")
+    return lambda facts: replace(facts, unreplicated=(finding,))
+
+
 def both(*changes: Change) -> Change:
     def change(facts: Facts) -> Facts:
         for one in changes:
@@ -462,6 +468,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ),
     ("timeline-unknown", server("db2", rules=(rule(1, "all"), rule(2, "replication"))), E, "db2", "local replication"),
     *((check.code, status_finding(check.code), E, "db2", "so it is") for check in CLUSTER),
+    *((check.code, unreplicated(check.code), W, None, "so it is") for check in UNREPLICATED),
 ]
 
 

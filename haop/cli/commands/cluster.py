@@ -134,14 +134,17 @@ def restart(
       haop restart db2
       haop restart --rolling --yes
     """
-    from haop.cli.output.console import Steps
+    from haop.cli.output.console import Steps, warn
     from haop.operations import restart as operation
+    from haop.operations import switchover
     from haop.operations.status import observe
 
     cluster = open_cluster(ctx, changing="restart")
     if node and rolling:
         raise Refused("--rolling restarts all nodes, not a single one", hint="omit --rolling or the node")
     if rolling:
+        for finding in switchover.warnings_of_restart(cluster):
+            warn(finding.message, finding.hint)
         confirm("Restart the standbys, switch over, restart the old primary?", assume=yes)
         operation.rolling(cluster, Steps(), operation.prepare(cluster, Steps()))
     elif node:

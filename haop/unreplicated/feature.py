@@ -1,0 +1,53 @@
+"""The hooks: lines for the plan of a switchover, and autovacuum's counters after a promotion."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+
+from haop.cluster import Cluster
+from haop.cluster.feature import Feature
+from haop.engines.base import EventCallback, Promotion, Switch
+from haop.errors import HaopError
+from haop.model.finding import Finding, not_examined
+from haop.unreplicated import findings, statistics
+from haop.unreplicated.survey import survey
+
+# The guard is idle while a command runs, so a command leaves larger databases to it.
+_ANALYSE_SECONDS = 5.0
+
+
+class UnreplicatedFeature(Feature):
+    def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterable[Finding]:
+        status, why = cluster.engine.observe(), "the primary or the standby does not answer"
+        if status.primary and (standbys := [node for node in status.standbys if node.name == switch.new]):
+            try:
+                found = survey(status.primary, standbys, cluster.accounts.admin)
+                return findings.for_switchover(cluster.project.spec, found)
+            except HaopError as error:
+                why = error.message
+        return [not_examined(f"what {switch.new} lacks", why)]
+
+    @contextmanager
+    def around_planned_stop(
+        self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
+    ) -> Iterator[EventCallback]:
+        events = set()
+
+        def on_event(event: str, node: str) -> None:
+            events.add(event)
+            note(event, node)
+
+        yield on_event
+        if "promoted" in events:
+            _analyse(cluster)
+
+    def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
+        _analyse(cluster)
+
+
+FEATURE = UnreplicatedFeature()
+
+
+def _analyse(cluster: Cluster) -> None:
+    with suppress(HaopError):  # the promotion is done; `haop doctor` names the tables that are left
+        if primary := cluster.engine.observe().primary:
+            statistics.restore(primary, cluster.accounts.admin, _ANALYSE_SECONDS)

@@ -1,0 +1,7 @@
+-- Which settings has ALTER SYSTEM made on this server, apart from those of its role? PostgreSQL 15 and newer; needs a
+-- superuser.
+SELECT lower(name), setting
+FROM pg_file_settings
+WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf'
+    AND name !~ '^(primary_|recovery_|haop[.]|(restore_command|synchronous_standby_names|synchronized_standby_slots)$)'
+ORDER BY seqno
