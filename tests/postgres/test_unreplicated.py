@@ -295,6 +295,7 @@ def test_pg_cron_works_at_its_defaults_before_and_after_a_switchover(folder: Pat
         with session(cluster, "db1", "postgres") as connection:
             connection.execute(
                 "CREATE EXTENSION pg_cron; GRANT USAGE ON SCHEMA cron TO shop; "
+                "GRANT CONNECT ON DATABASE postgres TO shop; "
                 "CREATE TABLE ticks (node text DEFAULT current_setting('cluster_name'), who text DEFAULT user); "
                 "GRANT INSERT ON ticks TO shop; SET ROLE shop; "
                 "SELECT cron.schedule('* * * * *', $$INSERT INTO ticks DEFAULT VALUES$$); "
