@@ -21,7 +21,7 @@ USER 0
 RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
     && install -d -m 755 /etc/haop
 COPY --from=made /opt/patroni /opt/patroni
-COPY agent/__init__.py agent/fault.py agent/reporter.py agent/rewind.py agent/watcher.py /opt/haop/haop/agent/
+COPY agent/__init__.py agent/fault.py agent/reporter.py agent/rewind.py agent/slots.py agent/watcher.py /opt/haop/haop/agent/
 # The launchers have the same paths in the image of every release.
 RUN launcher() { printf '#!/opt/patroni/bin/python\nfrom haop.agent.%s import main\nraise SystemExit(main())\n' "$1"; } \
     && launcher fault >/opt/haop/fault.py \

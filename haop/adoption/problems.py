@@ -77,8 +77,8 @@ def of_server(old: OldContainer, server: OldServer, nodes: int, known: Collectio
         (
             bool(server.slots),
             "slots",
-            f"it has replication slots: {', '.join(server.slots)}",
-            "SELECT pg_drop_replication_slot(...) if they are unused; haop does not support logical slots",
+            f"it has physical replication slots: {', '.join(server.slots)}",
+            "SELECT pg_drop_replication_slot(...) if they are unused; haop creates its own standbys",
         ),
         (
             "postgres" not in server.names,

@@ -212,7 +212,7 @@ class Adoption:
             back += f"mv {after}/* . && rmdir {after} && rm {NOTE}"
         else:
             back += f"rm {before}/{NOTE} && rmdir {before} && mv {after} {before}"
-        slots = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
+        slots = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE plugin IS NULL"
         return (
             f"docker run --rm --entrypoint sh -v {self.taken.volume}:/volume -w /volume {old.image} -ec '{back}'",
             f"docker update --restart={old.restart} {old.name} && docker start {old.name}",

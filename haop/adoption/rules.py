@@ -136,7 +136,9 @@ def carried_settings(server: OldServer, nodes: int) -> tuple[dict[str, str], lis
     for name, value in server.settings.items():
         key = name.lower()
         is_too_low = key in _SENDERS and value.isdigit() and int(value) < 2 * nodes + 4
-        if key in _DROPPED or is_too_low or "\n" in value:
+        if key == "wal_level" and value.lower() == "logical":
+            kept[key] = "logical"
+        elif key in _DROPPED or is_too_low or "\n" in value:
             if key not in {"listen_addresses", "log_timezone", "dynamic_shared_memory_type"}:
                 dropped.append(key)
         else:
@@ -384,6 +386,17 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
         *(
             (True, "unsafe", f"{name} = off is carried over: {_UNSAFE[name]}", "remove it from haop.toml")
             for name in unsafe
+        ),
+        (
+            spec.logical,
+            "logical-slots",
+            "its logical slots are kept; "
+            + (
+                "each follows a failover once its consumer has run again"
+                if spec.copies_slots
+                else "before PostgreSQL 17 they do not follow a switchover or a failover"
+            ),
+            None,
         ),
         (
             bool(dropped),

@@ -4,12 +4,13 @@ In the Patroni image (compose/patroni/Dockerfile):
 
     watcher   one on each host: deletes the leader key of a dead primary, and defragments etcd
     reporter  a thread of the watcher: reports the containers and disks of its host, for metrics and notifications
+    slots     a thread of the watcher: makes logical slots follow the primary
     rewind    wraps pg_rewind for Patroni
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
-The image contains no other part of haop: this package imports none, and haop does not import this package. The image
-gets only the modules that it runs, because any change to them replaces its containers at the next `haop up`.
+The image contains no other part of haop: this package imports none, and haop imports only `slots`, which the guard
+runs, too. The image gets only the modules that it runs: a change to them replaces its containers at `haop up`.
 
 Until then haop also works with the containers of an older release. So these stay compatible: the paths of the launchers
 in /opt/haop, and the keys of watch.json and of `fault.Fault`.

@@ -19,7 +19,7 @@ import docker
 import requests
 from docker.models.containers import Container
 
-from haop.agent import reporter
+from haop.agent import reporter, slots
 
 FILES = Path("/etc/haop")
 SERVICE = "com.docker.compose.service"
@@ -38,6 +38,7 @@ class Settings(TypedDict):
     etcd: list[str]  # the URL of each member
     key: str  # Patroni's leader key
     report: NotRequired[reporter.Settings]  # only with [notify] or [monitoring]
+    slots: NotRequired[slots.Settings]  # only with wal_level = "logical"
 
 
 class Watcher:
@@ -169,6 +170,24 @@ def report_forever(settings: Settings) -> None:
         time.sleep(reporter.INTERVAL_SECONDS)
 
 
+def keep_slots_forever(settings: Settings) -> None:
+    """Keep the logical slots, and resume after any error.
+
+    A host that is cut off from etcd does nothing: its consumers must go on waiting for a standby that may be promoted.
+    """
+    keeper = slots.Keeper(settings["slots"])
+    while True:
+        try:
+            watcher = Watcher(settings)
+            while True:
+                if watcher.etcd_kv("range", {"key": watcher.key}):
+                    keeper.keep()
+                time.sleep(slots.INTERVAL_SECONDS)
+        except Exception as error:  # noqa: BLE001 - no error may stop the thread
+            LOG.warning("logical slots: %s", error)
+        time.sleep(slots.INTERVAL_SECONDS)
+
+
 def main() -> None:
     """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
@@ -176,6 +195,8 @@ def main() -> None:
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     settings: Settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
     Thread(target=defragment_forever, args=(settings,), daemon=True).start()
+    if "slots" in settings:
+        Thread(target=keep_slots_forever, args=(settings,), daemon=True).start()
     if "report" in settings:
         Thread(target=report_forever, args=(settings,), daemon=True).start()
     while True:

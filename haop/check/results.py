@@ -126,8 +126,10 @@ class RoleFacts:
     connects_to: tuple[str, ...]  # databases
 
 
-def judge_role(name: str, facts: RoleFacts | None) -> tuple[str, ...]:
+def judge_role(name: str, facts: RoleFacts | None, needs: Collection[str] = ()) -> tuple[str, ...]:
     """Excessive and missing rights of the replication role; empty if it can replicate and nothing else.
+
+    `needs` are the databases to which it has to connect.
 
     >>> facts = RoleFacts(attributes=frozenset({"LOGIN", "REPLICATION", "CREATEDB"}), member_of=("pg_monitor",),
     ...                   holds=(), connects_to=("postgres",))
@@ -145,7 +147,8 @@ def judge_role(name: str, facts: RoleFacts | None) -> tuple[str, ...]:
         *facts.holds,
         *(f"CONNECT on database {database}" for database in connects_to),
     )
-    return tuple(dict.fromkeys(rights))
+    needed = {f"CONNECT on database {database}" for database in needs}
+    return tuple(right for right in dict.fromkeys(rights) if right not in needed)
 
 
 def judge_tables(

@@ -164,8 +164,9 @@ class _CheckRun:
 
     def replication_role(self) -> Check:
         role = self.cluster.secrets.replication_user
-        adopted = bool(self.cluster.project.spec.adopted)
-        excess = judge_role(role, queries.role_facts(self.primary.endpoint, self.admin, role, adopted=adopted))
+        spec = self.cluster.project.spec
+        facts = queries.role_facts(self.primary.endpoint, self.admin, role, adopted=bool(spec.adopted))
+        excess = judge_role(role, facts, needs={"postgres"} if spec.copies_slots else ())
         return Check(
             check="replication-role",
             node=self.primary.name,

@@ -8,6 +8,7 @@ from haop.engines.base import EventCallback, Promotion, Switch, ignore_event
 from haop.features import modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
+from haop.project import Project
 from haop.system.progress import Progress
 
 
@@ -43,6 +44,9 @@ class Feature:
         """What the new primary will not have, for the plan of a switchover. Changes nothing, and refuses nothing."""
         return ()
 
+    def before_switchover(self, cluster: Cluster, new: str | None, progress: Progress, *, force: bool) -> None:
+        """Prepare the standby `new` (None: any standby) while clients still work. Without `force`, it may refuse."""
+
     def around_planned_stop(
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
     ) -> AbstractContextManager[EventCallback]:
@@ -62,6 +66,10 @@ class Feature:
     def forget_timelines(self, cluster: Cluster) -> None:
         """Called by `haop upgrade` while no node runs: the next primary may have a lower timeline and WAL position."""
 
+    def acknowledge(self, project: Project) -> Iterable[str]:
+        """Forget the losses that the feature reports. Returns what was lost."""
+        return ()
+
     def after_deletion(self, cluster: Cluster) -> None:
         """Remove the feature's records of the data that `haop down --volumes` has deleted."""
 
@@ -72,6 +80,12 @@ class Feature:
 
 def features() -> list[Feature]:
     return [module.FEATURE for module in modules("feature")]
+
+
+def prepare_switchover(cluster: Cluster, new: str | None, progress: Progress, *, force: bool = False) -> None:
+    """All features' `before_switchover`."""
+    for feature in features():
+        feature.before_switchover(cluster, new, progress, force=force)
 
 
 @contextmanager

@@ -33,6 +33,7 @@ from haop.guard.observations import (
 from haop.guard.probes import Probes
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.process import GuardLock
+from haop.logical.feature import keep_until
 from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
@@ -84,6 +85,8 @@ class Guard:
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
+        if spec.logical:
+            run_supervised("logical slots", partial(keep_until, self._cluster, until), until, self._problems)
         if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
             run_supervised("monitoring", self._run_monitoring, until, self._problems)
         while not until.is_set():

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
 from haop.cluster import Cluster
-from haop.cluster.feature import planned_stop
+from haop.cluster.feature import planned_stop, prepare_switchover
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.operations import render, status
 from haop.project.audit import audited
@@ -68,6 +68,8 @@ def rolling(
     """
     if problem := status.blocking_finding(cluster, status.observe(cluster)):
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
+    if only is None or any(node.name in only for node in cluster.engine.observe().primaries):
+        prepare_switchover(cluster, None, progress)
     with audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)
         with _refusal_only_at_first(cluster), planned_stop(cluster) as note:

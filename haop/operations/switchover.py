@@ -1,7 +1,7 @@
 """`haop switchover`: move the primary role to a standby, without data loss."""
 
 from haop.cluster import Cluster
-from haop.cluster.feature import features, planned_stop
+from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.engines.base import EventCallback, Switch
 from haop.errors import HaopError, NoPrimary
 from haop.model.finding import Finding
@@ -50,5 +50,6 @@ def execute(
         Refused: the standby does not catch up, or a client's transaction is in the way.
         HaopError: the standby was not promoted; the message and the hint say which node is primary now.
     """
+    prepare_switchover(cluster, chosen.new, progress, force=force)
     with planned_stop(cluster, note, force=force) as wrapped_note:
         return cluster.engine.switchover(chosen.new).run(progress, wrapped_note)

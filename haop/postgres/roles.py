@@ -51,6 +51,14 @@ def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, s
     connection.execute(query("roles"))
 
 
+def allow_slot_copies(connection: BoundedConnection, replication_role: str) -> None:
+    """A standby reads the primary's logical slots in an ordinary session, as the replication role."""
+    if not connection.execute(
+        "SELECT WHERE has_database_privilege(%s, 'postgres', 'CONNECT')", [replication_role]
+    ).rowcount:
+        connection.execute(sql.SQL("GRANT CONNECT ON DATABASE postgres TO {}").format(sql.Identifier(replication_role)))
+
+
 def ensure_reader(connection: BoundedConnection, password: str) -> None:
     """Create `READER` if it is missing, and allow it to connect to every database."""
     _disable_logging(connection)

@@ -90,14 +90,18 @@ def _values(endpoint: Endpoint, login: Login) -> Mapping[str, str]:
 
 
 def with_user(conninfo: str, user: str) -> str | None:
-    """The same connection string with another role; None if it already has that role.
+    """The same connection string with that role, and a database; None if it has both, or is empty.
+
+    A standby needs the database to copy logical slots. An earlier release named none.
 
     >>> with_user("host=a user=replicator", "follower")
-    'user=follower host=a'
-    >>> with_user("host=a user=replicator", "replicator")
+    'dbname=postgres user=follower host=a'
+    >>> with_user("host=a user=replicator dbname=postgres", "replicator")
     """
     parameters = conninfo_to_dict(conninfo)
-    return None if parameters.get("user", user) == user else make_conninfo("", **{**parameters, "user": user})
+    if not parameters or (parameters.get("user", user) == user and "dbname" in parameters):
+        return None
+    return make_conninfo("", **{"dbname": "postgres", **parameters, "user": user})
 
 
 def with_endpoint(conninfo: str, endpoint: Endpoint) -> str:

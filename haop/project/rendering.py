@@ -51,6 +51,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "networks": networks,
         "host": "hostssl" if spec.require_tls else "host",
         "parameters": spec.parameters,
+        "copies_slots": spec.copies_slots,
         "summarises": any(sidecar.wal for sidecar in spec.sidecars.values()) and version.incremental_backups,
         **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},
         "container": spec.deployment.in_containers,

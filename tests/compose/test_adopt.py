@@ -15,6 +15,8 @@ from psycopg import conninfo
 
 from haop.adoption import container as foreign
 from haop.adoption import record
+from haop.cluster import Cluster
+from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.stacks import docker, loaded, try_docker
@@ -248,14 +250,39 @@ def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: 
         assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [record.NOTE]
 
 
+def test_adopt_keeps_a_logical_slot_that_is_being_read(haop: Haop, folder: Path) -> None:
+    name, project = f"adoptslot-{os.getpid()}", folder / "ha"
+    arguments = ["--env", f"POSTGRES_PASSWORD={PASSWORD}", "--env", "POSTGRES_USER=shop"]
+    arguments += ["--volume", f"{name}:/var/lib/postgresql"]
+    with (
+        existing_container(name, 18, *arguments, command=("-c", "wal_level=logical")),
+        cluster_removed_afterwards(haop, project),
+    ):
+        psql(name, "CREATE PUBLICATION feed", "SELECT pg_create_logical_replication_slot('events', 'pgoutput')")
+        read = (
+            "pg_recvlogical -U shop -d shop -S events --start -f /dev/null -o proto_version=1 -o publication_names=feed"
+        )
+        docker("exec", "--detach", name, *read.split())
+        wait_until(
+            lambda: "events" in psql(name, "SELECT slot_name FROM pg_replication_slots WHERE active"),
+            deadline=20,
+            waiting_for="the consumer",
+        )
+        done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
+        assert done.code == 0, done.err
+        assert "its logical slots are kept" in done.out + done.err
+        question = "SELECT slot_name FROM pg_replication_slots WHERE failover"
+        assert support.sql(Cluster.of(load(project)), "db1", question) == [("events",)]
+
+
 def test_unsupported_database_is_refused_with_every_reason(haop: Haop, folder: Path) -> None:
     name, sharer = f"adoptno-{os.getpid()}", f"adoptno2-{os.getpid()}"
     variables = ("POSTGRES_USER=shop", f"POSTGRES_PASSWORD={PASSWORD}")
     arguments = [part for variable in variables for part in ("--env", variable)]
     arguments += ["--volume", f"{name}:/var/lib/postgresql/data"]
     assert "there is no container 'nobody'" in haop("adopt", "nobody").err
-    with existing_container(name, 15, *arguments, command=("-c", "wal_level=logical")):
-        psql(name, "SELECT pg_create_logical_replication_slot('events', 'pgoutput')")
+    with existing_container(name, 15, *arguments):
+        psql(name, "SELECT pg_create_physical_replication_slot('events')")
         psql(name, "SET password_encryption = 'md5'; CREATE ROLE legacy LOGIN PASSWORD 'unknown'")
         psql(name, "SET allow_in_place_tablespaces = on", "CREATE TABLESPACE elsewhere LOCATION ''")
         psql(name, "CREATE DATABASE one")

@@ -135,11 +135,12 @@ def test_settings_are_carried_over_unless_haop_decides_them() -> None:
     assert kept == {
         "work_mem": "8MB",
         "timezone": "UTC",
+        "wal_level": "logical",
         "fsync": "off",
         "max_replication_slots": "20",
         "wal_log_hints": "on",
     }
-    assert dropped == ["wal_level", "max_wal_senders", "password_encryption"]
+    assert dropped == ["max_wal_senders", "password_encryption"]
 
 
 @pytest.mark.parametrize(

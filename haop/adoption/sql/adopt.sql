@@ -19,8 +19,10 @@ SELECT json_build_object(
         FROM pg_authid WHERE rolname !~ '^pg_'),
     'tablespaces', (SELECT coalesce(json_agg(spcname ORDER BY spcname), '[]')
         FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global')),
-    'slots', (SELECT coalesce(json_agg(slot_name ORDER BY slot_name), '[]') FROM pg_replication_slots),
-    'receivers', (SELECT count(*) FROM pg_stat_replication),
+    'slots', (SELECT coalesce(json_agg(slot_name ORDER BY slot_name), '[]') FROM pg_replication_slots
+        WHERE slot_type = 'physical'),
+    'receivers', (SELECT count(*) FROM pg_stat_replication JOIN pg_stat_activity USING (pid)
+        WHERE datid IS NULL),  -- logical consumers have a database
     'settings', (SELECT coalesce(json_object_agg(name, CASE
             WHEN pending_restart OR current_setting(name) = '(disabled)' OR name = 'search_path' THEN coalesce((
                 SELECT setting FROM pg_file_settings AS f

@@ -37,7 +37,11 @@ def switchover(
     node: _StandbyArgument = None,
     to: ToOption = None,
     force: Annotated[
-        bool, typer.Option("--force", help="With a pooler: end transactions that outlast its pause_timeout.")
+        bool,
+        typer.Option(
+            "--force",
+            help="End transactions that outlast a pooler's pause_timeout; do not wait for logical slots.",
+        ),
     ] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -259,20 +263,22 @@ def _confirm_failover(plan: "Promotion", question: str, *, assume: bool) -> None
 
 
 def acknowledge(ctx: typer.Context) -> None:
-    """Acknowledge a loss of commits.
+    """Acknowledge a loss of commits or of logical slots.
 
-    haop status reports lost commits as the error commits-lost until you run this. It changes no data. haop events keeps
-    what was lost, and who acknowledged it.
+    haop status reports them as commits-lost and logical-slot-lost until you run this. It changes no data. haop events
+    keeps what was lost, and who acknowledged it.
 
     \b
     Examples:
       haop acknowledge
     """
+    from haop.cluster.feature import features
     from haop.project import losses
 
-    for line in [f"acknowledged the loss of {each}" for each in losses.acknowledge(load_project(ctx))] or [
-        "no loss to acknowledge"
-    ]:
+    project = load_project(ctx)
+    lost = [*map(str, losses.acknowledge(project))]
+    lost += [each for feature in features() for each in feature.acknowledge(project)]
+    for line in [f"acknowledged the loss of {each}" for each in lost] or ["no loss to acknowledge"]:
         typer.echo(line)
 
 

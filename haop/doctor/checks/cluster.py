@@ -39,6 +39,7 @@ _QUOTA = (
 _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has recorded as synchronous in etcd."
 _PLAIN_TEXT = "`docker inspect` shows environment variables to every user of Docker."
 
+_CONSUMER = "A new slot begins at the present: its consumer misses the changes in between."
 _FOLDER = "Containers mount their secrets from the project's folder: without them they cannot restart."
 _FOREIGN_DATA = (
     "Data of another cluster can never follow this primary (PostgreSQL's manual, 'Streaming Replication Protocol')."
@@ -166,6 +167,9 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("slot-missing", "every standby has a replication slot", _WAL_REMOVED, _primary_gaps),
     _check("slot-lost", "no slot is lost", _WAL_REMOVED, _primary_gaps),
     _check("slot-inactive", "every replication slot is active", _SLOT, _primary_gaps),
+    _check("logical-slot-lost", "no logical slot is lost", _CONSUMER, _primary_gaps),
+    _check("logical-slot-stays", "every logical slot would follow a failover", _CONSUMER, _primary_gaps),
+    _check("logical-consumers-wait", "logical consumers wait for no absent standby", _SLOT, _primary_gaps),
     _check("tablespace", "every tablespace is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("path-outside", "every path setting is in its node's own folder or volume", _OUTSIDE, _node_gaps),
     _check("archiving", "WAL is archived", _ARCHIVE, _primary_gaps),

@@ -170,7 +170,8 @@ def unknown_slots(facts: Facts) -> Iterator[tuple[str, Slot]]:
         else:
             known = own - {facts.spec.node(node).slot} if node == facts.primary.name else set()
         for slot in server.slots:
-            if not slot.active and slot.name not in known | sidecar_slots:
+            is_consumers = facts.spec.logical and not slot.physical  # inactive between reads, and as a standby's copy
+            if not slot.active and not is_consumers and slot.name not in known | sidecar_slots:
                 yield node, slot
 
 

@@ -1,6 +1,6 @@
 """Drills without a failure: planned changes, and the null drill that measures the machine itself."""
 
-from haop.cluster.feature import planned_stop
+from haop.cluster.feature import planned_stop, prepare_switchover
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
@@ -40,6 +40,7 @@ class Switchover(Drill):
 
     def react(self, stage: Stage) -> None:
         """Switch over; the guard is idle meanwhile."""
+        prepare_switchover(stage.cluster, None, NO_PROGRESS)
         with (
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
             planned_stop(stage.cluster, stage.note) as note,
@@ -62,6 +63,7 @@ class RollingRestart(Drill):
 
     def react(self, stage: Stage) -> None:
         """Restart; the guard is idle meanwhile."""
+        prepare_switchover(stage.cluster, None, NO_PROGRESS)
         with (
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
             planned_stop(stage.cluster) as note,

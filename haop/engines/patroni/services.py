@@ -27,13 +27,20 @@ _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
-_AGENT = ("__init__.py", "fault.py", "reporter.py", "rewind.py", "watcher.py")  # the files of haop/agent/ in the image
+_AGENT = (
+    "__init__.py",
+    "fault.py",
+    "reporter.py",
+    "rewind.py",
+    "slots.py",
+    "watcher.py",
+)  # the files of haop/agent/ in the image
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {
     "max_connections": "100", "max_prepared_transactions": "0",
     "max_replication_slots": "22", "max_wal_senders": "22", "max_worker_processes": "8",
-    "track_commit_timestamp": "off", "wal_keep_size": "256MB", "wal_log_hints": "on",
+    "track_commit_timestamp": "off", "wal_keep_size": "256MB", "wal_level": "replica", "wal_log_hints": "on",
 }  # fmt: skip
 
 
@@ -342,6 +349,7 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
         # "slots" names all that are needed; Patroni would keep that of a removed node, and its WAL, for half an hour.
         "member_slots_ttl": 0,
         "slots": {name: {"type": "physical"} for name in (*map(slot_of, (*names, *spec.hosts.followers)), *archives)},
+        "ignore_slots": [{"type": "logical"}],  # Patroni would drop them
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,

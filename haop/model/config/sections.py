@@ -33,7 +33,7 @@ FORMER_EVENTS: Mapping[tuple[str, str], Mapping[str, str]] = {
     ("container", "exited"): {"action": "end", "outcome": "failed", "actor": "runtime"},
 }
 
-# haop sets these itself: they depend on the node, its paths and its role.
+# haop sets these itself: they depend on the node, its paths and its role. Only haop.toml may raise wal_level.
 OWN_PARAMETERS = frozenset({
     "cluster_name", "config_file", "data_directory", "external_pid_file", "hba_file", "hot_standby", "ident_file",
     "listen_addresses", "log_destination", "log_line_prefix", "log_timezone", "logging_collector", "port",
@@ -166,7 +166,9 @@ def parameters_from(table: Table) -> dict[str, str]:
         seen.add(key)
         if not _PARAMETER.fullmatch(key):
             raise SpecError(table.key(key), "expected the name of a PostgreSQL setting")
-        if key.lower() in OWN_PARAMETERS:
+        if key.lower() == "wal_level":
+            value = _wal_level(table, key, value)  # noqa: PLW2901 - the same value, checked
+        elif key.lower() in OWN_PARAMETERS:
             raise SpecError(table.key(key), "haop sets this itself; remove it")
         if not isinstance(value, bool | int | float | str) or (isinstance(value, str) and "\n" in value):
             raise SpecError(table.key(key), "expected a single-line string, a number, true or false")
@@ -174,6 +176,12 @@ def parameters_from(table: Table) -> dict[str, str]:
         parameters[key.lower()] = _in_postgres_units(key.lower(), text)
     table.values = {}
     return parameters
+
+
+def _wal_level(table: Table, key: str, value: object) -> str:
+    if (level := str(value).lower()) not in {"replica", "logical"}:
+        raise SpecError(table.key(key), 'expected "logical", or "replica", the least that standbys need')
+    return level
 
 
 def _flattened(values: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:

@@ -36,6 +36,7 @@ from haop.model.config.sections import (
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.table import SpecError, Table
 from haop.model.versions import POSTGRES_VERSIONS as POSTGRES_VERSIONS  # noqa: PLC0414 - exported
+from haop.model.versions import VERSIONS
 
 NODES_AT_LEAST, NODES_AT_MOST = 2, 9
 RUNTIMES = ("compose", "local", "hosts")
@@ -156,6 +157,17 @@ class ClusterSpec:
         reported = self.sidecars if any(sidecar.scrapes for sidecar in self.sidecars.values()) else ()
         watched = (*(node.name for node in self.nodes), *reported) if self.hosts and self.hosts.watch else ()
         return tuple(dict.fromkeys(map(self.host_of, watched)))
+
+    @property
+    def logical(self) -> bool:
+        """Whether haop.toml turns logical replication on."""
+        return self.parameters.get("wal_level") == "logical"
+
+    @property
+    def copies_slots(self) -> bool:
+        """Whether standbys copy the primary's logical slots."""
+        setting = self.parameters.get("sync_replication_slots", "on" if self.logical else "off")
+        return VERSIONS[self.postgres].failover_slots and setting.lower() in {"on", "true", "yes", "1"}
 
     @property
     def zero_loss(self) -> bool:

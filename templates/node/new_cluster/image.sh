@@ -39,7 +39,8 @@ WITH lines AS (
     FROM pg_file_settings, lines WHERE sourcefile NOT IN (:'side' || '/postgresql.auto.conf', :'work' || '/postgresql.conf')
     ORDER BY 1, 2, seqno DESC
 )
-SELECT CASE WHEN name = ANY (:'own') THEN 'own' WHEN stack.setting <> image.setting THEN 'overridden' ELSE 'used' END,
+SELECT CASE WHEN name = ANY (:'own') AND (name, image.setting) <> ('wal_level', 'logical') THEN 'own'
+        WHEN stack.setting <> image.setting THEN 'overridden' ELSE 'used' END,
     name, '=', '''' || replace(replace(replace(replace(image.setting, :'side', :'data'), '\', '\\'), E'\n', '\n'), '''', '''''') || ''''
 FROM latest AS image LEFT JOIN (SELECT name, setting FROM latest WHERE of_haop) AS stack USING (name)
 WHERE NOT of_haop AND of_initdb IS NOT TRUE AND name <> 'listen_addresses'

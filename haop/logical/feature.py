@@ -1,0 +1,156 @@
+"""The hooks of logical replication, and the guard's thread that keeps the slots."""
+
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import replace
+
+from haop.agent.slots import INTERVAL_SECONDS, Keeper, Server, next_record, only_primary
+from haop.cluster import Cluster
+from haop.cluster.feature import Feature
+from haop.engines.base import EventCallback, Promotion, Switch
+from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.logical import findings
+from haop.logical.watcher import keeper_settings
+from haop.model.finding import Finding, Severity
+from haop.model.status import ClusterStatus
+from haop.postgres.connection import connected
+from haop.project import Project
+from haop.project.audit import record
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+# Consumers reconnect after 5 s and confirm every 10 s, and a copy needs up to two confirmations.
+_COPY_SECONDS = 45.0
+# PostgreSQL does not start with a logical slot and a lower wal_level. That of ALTER SYSTEM stays in effect.
+_SLOTS_THAT_NEED_THE_KEY = """
+SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT EXISTS (
+    SELECT FROM pg_file_settings WHERE name = 'wal_level' AND sourcefile LIKE '%/postgresql.auto.conf')
+"""
+
+
+def keeper(cluster: Cluster) -> closing[Keeper]:
+    spec, admin = cluster.project.spec, cluster.accounts.admin
+    return closing(Keeper(keeper_settings(spec, cluster.secrets, admin, cluster.runtime.endpoint)))
+
+
+def keep_until(cluster: Cluster, until: threading.Event) -> None:
+    """Keep the slots, also while a command runs: a consumer must not wait for a standby that the command stops."""
+    with keeper(cluster) as slots:
+        while not until.wait(INTERVAL_SECONDS):
+            slots.keep()
+
+
+def _keep_once(cluster: Cluster) -> None:
+    """For a cluster without a guard, and so that the command's result shows the new state."""
+    if cluster.project.spec.logical:
+        with keeper(cluster) as slots:
+            slots.keep(record_now=True)
+
+
+class LogicalFeature(Feature):
+    def before_up(self, cluster: Cluster) -> None:
+        """Refuse to turn logical replication off while there are slots."""
+        before = cluster.project.stack / "postgresql.conf"
+        if cluster.project.spec.logical or not before.exists() or b"wal_level = 'logical'" not in before.read_bytes():
+            return
+        for node in cluster.engine.observe().reachable:
+            with connected(node.endpoint, cluster.accounts.admin) as connection:
+                names = [name for (name,) in connection.execute(_SLOTS_THAT_NEED_THE_KEY)]
+            if names:
+                raise Refused(
+                    f'{node.name} has logical slots, and would not start without wal_level = "logical": '
+                    + ", ".join(names),
+                    hint="set it under [postgres.parameters] in haop.toml; or drop them on the primary, "
+                    f"and wait until the standbys have done so: SELECT pg_drop_replication_slot('{names[0]}')",
+                )
+
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        _keep_once(cluster)
+
+    def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
+        _keep_once(cluster)
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        spec = cluster.project.spec
+        if not spec.logical or not status.primary:
+            return
+        with keeper(cluster) as slots:
+            servers = slots.observe([node.name for node in status.reachable])
+        if not (primary := only_primary(servers)):
+            raise HaopError(f"{status.primary.name} did not list its logical slots")
+        yield from findings.losses(primary)
+        yield from findings.waiting(spec, primary)
+        yield from findings.left_behind(spec, primary, [each for each in servers.values() if each.standby])
+
+    def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterator[Finding]:
+        """Also without the key in haop.toml: `wal_level` may come from ALTER SYSTEM."""
+        spec = cluster.project.spec
+        with keeper(cluster) as slots:
+            servers = slots.observe([switch.old, switch.new])
+        if not (primary := servers.get(switch.old)):
+            return
+        for finding in findings.left_behind(spec, primary, [servers.get(switch.new, Server(name=switch.new))]):
+            if spec.logical and primary.waits_for is not None:
+                hint = f"the switchover waits up to {_COPY_SECONDS:g} s for the copy, unless --force; {finding.hint}"
+                yield replace(finding, hint=hint)
+            else:
+                yield replace(finding, severity=Severity.WARNING)
+
+    def before_switchover(self, cluster: Cluster, new: str | None, progress: Progress, *, force: bool) -> None:
+        """Wait until the standby has a copy of each slot, if its version can have one."""
+        if not cluster.project.spec.logical:
+            return
+        with keeper(cluster) as slots:
+
+            def candidates() -> tuple[Server | None, list[Server]]:
+                servers = slots.keep(record_now=True)
+                return only_primary(servers), [s for s in servers.values() if s.standby and new in {None, s.name}]
+
+            def missing() -> list[str]:
+                primary, standbys = candidates()
+                return findings.without_copy(primary, standbys) if primary and primary.waits_for is not None else []
+
+            if (names := missing()) and not force:
+                with progress.step(f"copy the logical slots {', '.join(names)}"):
+                    try:
+                        wait_until(lambda: not missing(), deadline=_COPY_SECONDS, pause=1.0, waiting_for="the copies")
+                    except DeadlineExceeded as error:
+                        raise Refused(
+                            f"switchover not started: the logical slots {', '.join(missing())} would be lost",
+                            hint="see why: haop status; to leave them behind: haop switchover --force",
+                        ) from error
+            primary, standbys = candidates()
+            for standby in standbys if primary and primary.slots else ():
+                slots.wake(standby.name)  # a copy that is behind makes the consumer get changes twice
+
+    @contextmanager
+    def around_planned_stop(
+        self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
+    ) -> Iterator[EventCallback]:
+        """Disconnect the consumers: a shutdown would wait until each has confirmed everything, and some never do."""
+
+        def disconnecting(event: str, node: str) -> None:
+            note(event, node)
+            if event == "stopping":
+                with keeper(cluster) as slots:
+                    slots.disconnect_consumers(node)
+
+        yield disconnecting if cluster.project.spec.logical else note
+        _keep_once(cluster)
+
+    def acknowledge(self, project: Project) -> list[str]:
+        if not project.spec.logical:
+            return []
+        with keeper(Cluster.of(project)) as slots:
+            primary = only_primary(slots.observe())
+            if not primary or not (known := next_record(primary)).lost:
+                return []
+            if not slots.write(primary.name, replace(known, lost={})):
+                raise HaopError(f"{primary.name} did not store the acknowledgement", hint="haop status")
+        lost = [f"the logical slot {name}, which {what}" for name, what in known.lost.items()]
+        record(project, "acknowledge", f"lost: {'; '.join(lost)}")
+        return lost
+
+
+FEATURE = LogicalFeature()

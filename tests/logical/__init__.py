@@ -1,0 +1,1 @@
+"""Logical replication: real consumers through switchovers and failovers."""
