@@ -106,6 +106,7 @@ def run_isolated(
     purpose: str = "restore",
     writable: Mapping[str, str] | None = None,
     network: str = "none",
+    user: str | None = None,
 ) -> Generator[bytes, None, None]:
     """Run a program and stream its stdout. The container and its data are removed afterwards.
 
@@ -121,6 +122,7 @@ def run_isolated(
         purpose: the end of the container's name.
         writable: writable mounts, from source to target.
         network: the container's network.
+        user: instead of the image's user.
 
     Raises:
         HaopError: the program failed; includes its last lines.
@@ -147,6 +149,7 @@ def run_isolated(
             [*argv[1:]],
             name=name,
             entrypoint=[argv[0]],
+            user=user,
             environment=dict(environment),
             host_config=settings,
             labels={IDENTITY: containers.identity or ""},

@@ -227,6 +227,39 @@ class Restorable(Protocol):
         """
 
 
+@runtime_checkable
+class Upgradable(Protocol):
+    """An engine that acts by itself, and so must take part in `haop upgrade`. Each method is safe to repeat."""
+
+    @property
+    def image(self) -> str | None:
+        """The image that it builds for the nodes."""
+
+    def prepare_upgrade(self, progress: Progress) -> None:
+        """Build that image where it is missing. The cluster may run another version, and does not change.
+
+        Raises:
+            Refused: the engine would not start a node.
+        """
+
+    def begin_upgrade(self, progress: Progress) -> None:
+        """Refuse the commands of other operators' machines, until `converge` has found a primary."""
+
+    def keep_primary(self, node: str) -> None:
+        """Promote no other node, until the next `converge`.
+
+        Raises:
+            HaopError: that cannot be ensured, or the node is not the primary.
+        """
+
+    def start_primary(self, node: str) -> None:
+        """Start a node as the primary, unless there is one. Its data may have another system identifier than before.
+
+        Raises:
+            NoPrimary: it does not start.
+        """
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiskState:
     """The state of a node according to its data directory, whether or not its server answers."""

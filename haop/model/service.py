@@ -84,6 +84,7 @@ class Job:
     arguments: tuple[str, ...]
     environment: Mapping[str, str]  # never a secret
     has_network: bool = False  # it reaches the nodes as their peers do
+    image: str | None = None  # that the engine has built for the nodes
 
 
 class State(StrEnum):

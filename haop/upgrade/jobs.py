@@ -4,10 +4,12 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 
 from haop.cluster import Cluster
+from haop.engines.base import Upgradable
 from haop.errors import HaopError
 from haop.model.service import Job
 from haop.model.text import one_line, shortened
 from haop.project import rendering
+from haop.system.progress import Progress
 
 
 class StepFailed(HaopError):
@@ -49,6 +51,17 @@ def values(lines: list[str], word: str) -> list[str]:
     return [line.removeprefix(f"{word} ") for line in lines if line.startswith(f"{word} ")]
 
 
+def get_programs(cluster: Cluster, progress: Progress) -> None:
+    """Get the programs with which the steps and the nodes of that cluster run.
+
+    Raises:
+        Refused: they are missing, or reject the settings.
+    """
+    if isinstance(cluster.engine, Upgradable):
+        cluster.engine.prepare_upgrade(progress)
+    cluster.runtime.check_programs(cluster.settings(), progress.step)
+
+
 @contextmanager
 def started(
     cluster: Cluster,
@@ -64,6 +77,7 @@ def started(
         arguments=arguments,
         environment=environment or {},
         has_network=arguments[0] == "clone",
+        image=cluster.engine.image if isinstance(cluster.engine, Upgradable) else None,
     )
 
     def report(line: str) -> None:

@@ -14,6 +14,7 @@ from haop.backup import upgrade as backups
 from haop.backup.repository import local_time
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import features, planned_stop, stop_features
+from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
 from haop.model.server import Role
 from haop.model.service import State
@@ -86,6 +87,7 @@ def resume(project: Project, begun: Record, progress: Progress) -> Result:
     with audited(project, "upgrade", node=begun.primary) as outcome:
         outcome.detail = f"completed {begun.summary}"
         if begun.phase is Phase.STARTING:
+            _exclude_others(new, progress)
             _configure(new, begun.after, begun.primary, progress)
             _start_primary(new, begun, progress)
         else:
@@ -110,6 +112,9 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
             record.write(old.project, begun, Phase.SWITCHING)
             stop_features(old)
             guard_hold.pause(old.project, None, guard_hold.DOWN)
+            _exclude_others(old, progress)
+            if isinstance(old.engine, Upgradable):
+                old.engine.keep_primary(node)
             convert = running.enter_context(conversion.convert(say, final=True))
             convert.until("waiting")
             _catch_up(old)
@@ -127,6 +132,12 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
             with progress.step(f"convert the clone to PostgreSQL {begun.after.postgres}"):
                 convert.until("converted")
     return stopped_at
+
+
+def _exclude_others(cluster: Cluster, progress: Progress) -> None:
+    """Other operators' machines do not have the record."""
+    if isinstance(cluster.engine, Upgradable):
+        cluster.engine.begin_upgrade(progress)
 
 
 def _catch_up(cluster: Cluster) -> None:
@@ -166,6 +177,9 @@ def _start_primary(cluster: Cluster, begun: Record, progress: Progress) -> None:
         return observed.primary is not None
 
     with progress.step(f"start {name} with PostgreSQL {cluster.project.spec.postgres}"):
+        if isinstance(cluster.engine, Upgradable):
+            cluster.engine.start_primary(name)
+            return
         cluster.runtime.start(cluster.engine.services()[name])
         wait_until(
             accepts_writes, deadline=_START_SECONDS, pause=0.02, waiting_for=f"{name} to start", hint=begun.remedy
@@ -215,12 +229,18 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
     nodes = [node.name for node in project.spec.nodes]
     if begun.primary not in nodes:
         raise Refused(f"{begun.primary} had the old primary's data, and is not in haop.toml", hint="add it again")
-    old.runtime.check_programs(old.settings(), progress.step)
+    # A standby that still has the old version can follow later.
+    silent = [name for name in nodes if old.runtime.state(name).state is State.UNKNOWN]
+    if silent and (begun.started_at or begun.primary in silent):
+        raise Refused(f"the host of {' and of '.join(silent)} does not answer", hint="start it, then repeat this")
+    nodes = [name for name in nodes if name not in silent]
+    jobs.get_programs(old, progress)
     with audited(project, "upgrade --back", node=begun.primary) as outcome:
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
         begun = record.write(project, begun, Phase.RETURNING)
         stop_features(old)
         guard_hold.pause(project, None, guard_hold.DOWN)
+        _exclude_others(old, progress)
         with planned_stop(new, force=True, cancellable=False) as note:
             with progress.step(f"put the data of PostgreSQL {begun.before.postgres} back"):
                 if begun.started_at:

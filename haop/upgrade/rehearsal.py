@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from haop.cluster import Cluster, limits
+from haop.engines.base import Upgradable
 from haop.errors import NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
 from haop.model.text import elapsed_seconds, size
@@ -11,14 +12,14 @@ from haop.model.versions import VERSIONS
 from haop.project import guard_hold, intent
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
-from haop.upgrade import configuration, databases
+from haop.upgrade import configuration, databases, jobs
 from haop.upgrade.conversion import Conversion
 from haop.upgrade.databases import Offer, Source
 from haop.upgrade.jobs import StepFailed
 from haop.upgrade.record import Programs
 
 # What a rehearsal lacks: the stop of the old primary and the start of the new one.
-_RESTART_SECONDS, _CONTAINER_RESTART_SECONDS = 1.0, 3.0
+_RESTART_SECONDS, _CONTAINER_RESTART_SECONDS, _PATRONI_RESTART_SECONDS = 1.0, 3.0, 8.0
 _WAL_BYTES = 2**26  # that each copy has at least
 _HEADROOM = 1.1
 
@@ -70,7 +71,9 @@ def rehearse(old: Cluster, after: Programs, progress: Progress, *, by_dump: bool
     """
     new, node = configuration.cluster_with(old.project, after), whole_primary(old)
     with guard_hold.release(old.project, "upgrade"):
-        new.runtime.check_programs(new.settings(), progress.step)
+        if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
+            old.engine.prepare_upgrade(progress)
+        jobs.get_programs(new, progress)
         source = databases.examine(old)
         _require_convertible(old, new, source)
         conversion = Conversion(old=old, new=new, node=node, source=source, by_dump=by_dump)
@@ -190,6 +193,8 @@ def _left_behind(conversion: Conversion) -> Iterator[str]:
 
 
 def _restart_seconds(cluster: Cluster) -> float:
+    if isinstance(cluster.engine, Upgradable):
+        return _PATRONI_RESTART_SECONDS
     return _CONTAINER_RESTART_SECONDS if cluster.deployment.in_containers else _RESTART_SECONDS
 
 

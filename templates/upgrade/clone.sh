@@ -6,8 +6,8 @@ conninfo() {
 }
 
 base_backup() {
-    for name in passfile ca.crt; do
-        if [ -f "$HAOP_SECRETS/$name" ]; then cat "$HAOP_SECRETS/$name" >"$private/$name"; own "$private/$name"; fi
+    for name in passfile ca.crt; do  # under Patroni, the passfile names only localhost
+        if [ -f "$HAOP_SECRETS/$name" ]; then sed 's/^localhost:/*:/' "$HAOP_SECRETS/$name" >"$private/$name"; own "$private/$name"; fi
     done
     mkdir "$old"
     own "$old"
@@ -61,10 +61,12 @@ require_same_end() {  # the primary's data directory
     fi
 }
 
-keep_settings() {  # those of ALTER SYSTEM and of the image
+keep_settings() {  # those of ALTER SYSTEM, of the image and of init scripts
     grep -Ev '^(primary_conninfo|primary_slot_name|synchronous_standby_names|haop[.]before_)' "$PGDATA/postgresql.auto.conf" \
         >"$work/postgresql.auto.conf" || true
-    if [ -f "$PGDATA/haop-image.conf" ]; then cp "$PGDATA/haop-image.conf" "$work/"; fi
+    for name in haop-image.conf haop-initial.conf; do
+        if [ -f "$PGDATA/$name" ]; then cp "$PGDATA/$name" "$work/"; fi
+    done
 }
 
 # With the old pg_dumpall: a minor release may store something that an earlier release of a later version does not know.
@@ -88,6 +90,8 @@ clone() {  # method, whether it is final
     if [ "${2:-}" ]; then
         copy_unlogged
         if [ "$in_container" ] && command -v flock >/dev/null; then flock "$PGDATA.lock" true; fi  # its last process exits
+        tries=0  # Patroni holds no such lock
+        while [ -e "$PGDATA/postmaster.pid" ] && [ "$((tries += 1))" -lt 500 ]; do sleep 0.02; done
         set_aside
         require_same_end "$aside/data"
     fi

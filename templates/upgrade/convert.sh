@@ -66,7 +66,9 @@ try_settings() {
 activate() {
     rm -f "$new/temporary_hba.conf"
     cat "$work/postgresql.auto.conf" >"$new/postgresql.auto.conf"
-    if [ -f "$work/haop-image.conf" ]; then cp "$work/haop-image.conf" "$new/"; own "$new/haop-image.conf"; fi
+    for name in haop-image.conf haop-initial.conf; do
+        if [ -f "$work/$name" ]; then cp "$work/$name" "$new/"; own "$new/$name"; fi
+    done
     make_node_data "$new"
 }
 

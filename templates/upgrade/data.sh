@@ -28,6 +28,7 @@ put_back() {
 }
 
 record_identity() {  # data directory: nodes refuse data with another system identifier
+    if [ -z "$HAOP_CLUSTER" ]; then return; fi  # Patroni has it in etcd
     control_value "$1" 'Database system identifier' >"$HAOP_CLUSTER/system_identifier.new"
     own "$HAOP_CLUSTER/system_identifier.new"
     flush "$HAOP_CLUSTER"
@@ -35,7 +36,7 @@ record_identity() {  # data directory: nodes refuse data with another system ide
 }
 
 make_node_data() {  # data directory
-    mkdir -p "${PGDATA%/*}"
+    if [ ! -d "${PGDATA%/*}" ]; then mkdir -p "${PGDATA%/*}"; own "${PGDATA%/*}"; fi
     flush "$1"
     mv "$1" "$PGDATA"
     flush "$PGDATA"

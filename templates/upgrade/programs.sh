@@ -2,7 +2,8 @@
 
 export_programs() {
     if [ -z "$in_container" ]; then ln -s "$HAOP_BINDIR" "$work/bin"; return; fi
-    bindir=$(pg_config --bindir) libdir=$(pg_config --pkglibdir) sharedir=$(pg_config --sharedir) root=$work/programs
+    bindir=$("${bin}pg_config" --bindir) libdir=$("${bin}pg_config" --pkglibdir) sharedir=$("${bin}pg_config" --sharedir)
+    root=$work/programs
     mkdir -p "$root$bindir" "$root$libdir" "$root$sharedir" "$root/needed"
     for program in postgres pg_controldata pg_ctl pg_resetwal; do cp "$bindir/$program" "$root$bindir/"; done
     find "$libdir/" -maxdepth 1 -name '*.so*' ! -name 'llvmjit*' -exec cp -L {} "$root$libdir/" \;

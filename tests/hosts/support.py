@@ -46,9 +46,9 @@ def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
         cluster.runtime.down(volumes=True, report=print)
 
 
-def image(where: Path) -> str:
+def image(where: Path, postgres: int | None = None) -> str:
     """The image of the nodes, built once on this machine: a build on each of three hosts would take minutes."""
-    cluster = support.make_project(where, runtime="hosts", nodes=2)
+    cluster = support.make_project(where, runtime="hosts", nodes=2, postgres=postgres)
     try:
         cluster.runtime.create(cluster.services(), support.Quiet().step)
     finally:

@@ -11,7 +11,16 @@ from haop import features
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS
 from haop.engines.nodes import verify_replay
-from haop.engines.patroni import dynamic_configuration, election, etcd_members, etcd_quorum, restore, shutdown, survey
+from haop.engines.patroni import (
+    dynamic_configuration,
+    election,
+    etcd_members,
+    etcd_quorum,
+    restore,
+    shutdown,
+    survey,
+    upgrade,
+)
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client
@@ -50,6 +59,7 @@ class Converging:
         nodes.hosts.machines.clear_faults()
         started = self.start_etcd()
         dynamic_configuration.require_unsealed(nodes)
+        upgrade.require_current(nodes)
         self._require_unpaused()
         self._stop_orphans()
         restore.complete(nodes)
@@ -58,6 +68,7 @@ class Converging:
             nodes, self._services, self._progress, self.primary, accept_loss=self._accept_loss
         )
         leader_election.run()
+        upgrade.end(nodes)
         shutdown.allow_promotion(nodes)
         with self._progress.step("set up roles, settings and the database"):
             self.set_up()

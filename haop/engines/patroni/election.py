@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
 from haop import features
-from haop.engines.patroni import survey
+from haop.engines.patroni import dynamic_configuration, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import DataDirectory, EtcdKeys, Survey
@@ -82,6 +82,23 @@ class Election:
             else:
                 self._bootstrap(surveyed)
         raise NoPrimary("no node stays the leader", hint="see why: haop logs")
+
+    def appoint(self, name: str) -> None:
+        """Make a node the primary on data that may be those of another database, unless there is a leader.
+
+        Raises:
+            NoPrimary: it does not start.
+        """
+        nodes = self._nodes
+        if self._has_leader():
+            return
+        if data := survey.data_of(nodes, name):
+            if (keys := survey.read(nodes)).system != data.system:  # the defaults depend on the version
+                dynamic_configuration.change(nodes, dynamic(nodes.spec))
+            self._register_database(keys, data)
+            self._start_as_leader(name, data, None, LEADER_SECONDS, may_skip=False)
+        if self._failed or not data:
+            raise NoPrimary(f"{name} does not start", hint=f"see why: haop logs --node {name}")
 
     def _has_leader(self) -> bool:
         """Whether a node that may be running holds the leader key, or is bootstrapping the database."""

@@ -16,6 +16,7 @@ from haop.engines.patroni import (
     restore,
     roles,
     shutdown,
+    upgrade,
 )
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
@@ -27,7 +28,8 @@ from haop.model.status import ClusterStatus
 from haop.project.audit import record
 from haop.system.progress import NO_PROGRESS, Progress
 
-_WITHOUT_ETCD = {"up", "down", "render", "move", "failover"}  # commands that may start before etcd does, or stop it
+# Commands that may start before etcd does, or stop it.
+_WITHOUT_ETCD = {"up", "down", "render", "move", "failover", "upgrade"}
 
 
 class PatroniEngine(PatroniNodes):
@@ -51,6 +53,8 @@ class PatroniEngine(PatroniNodes):
                 "no member of etcd answers, or they have no majority", hint="haop status; start them: haop up"
             )
         try:
+            if locked and command != "down":
+                upgrade.require_current(self)
             yield
         except KeyboardInterrupt:
             if self.lock.lost:
@@ -125,6 +129,22 @@ class PatroniEngine(PatroniNodes):
         """Starts etcd first: it may be down after a total loss."""
         converge.Converging(self, self.services(), NO_PROGRESS).start_etcd()
         return restore.activate_restored_data(self, node, primary)
+
+    @property
+    def image(self) -> str | None:
+        return self.services()[self.spec.nodes[0].name].image
+
+    def prepare_upgrade(self, progress: Progress) -> None:
+        upgrade.prepare(self, progress)
+
+    def begin_upgrade(self, progress: Progress) -> None:
+        upgrade.begin(self, progress)
+
+    def keep_primary(self, node: str) -> None:
+        upgrade.keep_primary(self, node)
+
+    def start_primary(self, node: str) -> None:
+        upgrade.start_primary(self, node)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
         status = self.observe()

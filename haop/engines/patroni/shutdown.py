@@ -22,7 +22,7 @@ def stop(nodes: PatroniNodes, name: str) -> None:
     """Stop a node without a failover. Any other node that cannot be tagged `nofailover` is stopped first."""
     others = [node.name for node in nodes.spec.nodes if node.name != name]
     running = [other for other in others if nodes.runtime.state(other).state in {State.RUNNING, State.PAUSED}]
-    candidates = [other for other in running if not _forbid_promotion(nodes, other)]
+    candidates = [other for other in running if not forbid_promotion(nodes, other)]
     for each in (*candidates, name):
         stop_node(nodes, each)
 
@@ -56,7 +56,7 @@ def _await_removal(nodes: PatroniNodes, name: str) -> None:
     wait_until(is_removed, deadline=_RELOAD_SECONDS, pause=0.1, waiting_for=f"Patroni of {name} to reload")
 
 
-def _forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
+def forbid_promotion(nodes: PatroniNodes, name: str) -> bool:
     """Tag a node `nofailover`. Returns whether its Patroni has the tag."""
 
     def has_reloaded() -> bool:

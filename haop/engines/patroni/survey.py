@@ -159,7 +159,7 @@ def survey(nodes: PatroniNodes) -> Survey:
         for name in (name for name in names if nodes.spec.host_of(name) == host):
             try:
                 if nodes.runtime.state(name).state is not State.UNKNOWN:
-                    read[name] = _data(nodes, name)
+                    read[name] = data_of(nodes, name)
             except HostUnreachable:
                 return
             except HaopError as error:
@@ -175,7 +175,8 @@ def survey(nodes: PatroniNodes) -> Survey:
     )
 
 
-def _data(nodes: PatroniNodes, name: str) -> DataDirectory | None:
+def data_of(nodes: PatroniNodes, name: str) -> DataDirectory | None:
+    """The state of a node's data directory; None if it has none."""
     path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
     if not (content := nodes.hosts.containers(name).files.read(name, path)):
         return None

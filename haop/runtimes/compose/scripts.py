@@ -81,7 +81,7 @@ def run_job(
     *,
     network: str,
     secrets: Mapping[str, str],
-    shared: str,
+    shared: str | None,
 ) -> Generator[bytes, None, None]:
     """Implements `Runtime.run_job`. The node's volume has the same path there with every image.
 
@@ -93,7 +93,7 @@ def run_job(
         report: receives each line of stderr.
         network: the network of the peers.
         secrets: the mounts below /run/secrets, from source to target.
-        shared: the volume that all nodes share.
+        shared: the volume that all nodes share; None if they are on several machines.
     """
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
@@ -101,12 +101,12 @@ def run_job(
     environment = {
         "HAOP_VOLUME": _VOLUME,
         "PGDATA": _VOLUME + paths.data.removeprefix(paths.mount),
-        "HAOP_CLUSTER": _SHARED,
+        "HAOP_CLUSTER": _SHARED if shared else "",
         "HAOP_SECRETS": "/run/secrets",
     }
     return run_isolated(
         containers,
-        node_image(spec),
+        job.image or node_image(spec),
         ("sh", "-c", job.script, job.name, *job.arguments),
         report,
         environment={**job.environment, **environment},
@@ -114,6 +114,7 @@ def run_job(
         volumes_from=None,
         capabilities=("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID"),
         purpose=job.name,
-        writable={spec.node(node).volume or f"{spec.name}_{node}": _VOLUME, shared: _SHARED},
+        writable={spec.node(node).volume or f"{spec.name}_{node}": _VOLUME, **({shared: _SHARED} if shared else {})},
         network=network if job.has_network else "none",
+        user="0",
     )

@@ -3,20 +3,22 @@
 A host that does not answer is unknown, never stopped, and does not block the others.
 """
 
+import tempfile
 import threading
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
-from haop.errors import Degraded, HaopError, HostUnreachable, Refused
+from haop.errors import CommandFailed, Degraded, HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config.hosts import ALL_ADDRESSES, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
-from haop.model.service import Endpoint, Exit, LastExit, LogLine, Problem, Service, ServiceState, State
+from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
@@ -94,6 +96,33 @@ class HostsRuntime(Runtime):
         stacks = {name: stack for name, stack in self._stacks.items() if self._nodes_of(stack)}
         on_each(stacks, lambda stack: preflight.check_image(self._spec, stack.containers))
 
+    def check_programs(self, settings: str, step: Step) -> None:
+        """On the reachable hosts that have the image; `build` pulls it."""
+        self.check_image()
+        on_each(self._stacks, lambda each: preflight.check_settings(each.containers, node_image(self._spec), settings))
+
+    def build(self, services: Mapping[str, Service], step: Step) -> None:
+        """Build the missing images of these services on the reachable hosts. `stack/` does not change.
+
+        Raises:
+            Refused: an image cannot be pulled or built.
+        """
+        placed = self._by_host(services)
+
+        def build(stack: HostStack, folder: Path, report: Callable[[str], None]) -> None:
+            try:
+                stack.build(placed[stack.host.name], folder, report)
+            except CommandFailed as error:
+                problem = f"{stack.host.name} cannot get an image from {node_image(self._spec)}: {error.message}"
+                raise Refused(problem, hint=f"try it there: docker pull {node_image(self._spec)}") from error
+
+        with step(f"build the image of PostgreSQL {self._spec.postgres}") as say, tempfile.TemporaryDirectory() as name:
+            for file, text in self.render(lambda: services).items():
+                (path := Path(name, file)).parent.mkdir(parents=True, exist_ok=True)
+                path.write_text(text, encoding="utf-8")
+                path.chmod(0o644)  # it keeps its mode in the image
+            on_each(self._stacks, partial(build, folder=Path(name), report=say))
+
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Build or pull images, create volumes and containers, write files; running containers are not changed."""
         placed, outdated = self._by_host(services), list[str]()
@@ -166,6 +195,20 @@ class HostsRuntime(Runtime):
             data=PurePosixPath(layout(self._spec.postgres).data),
             node=node,
             folders={**folders, **secrets},
+        )
+
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+        """Runs in a temporary container on the node's host."""
+        programs = {"HAOP_BINDIR": f"/usr/lib/postgresql/{self._spec.postgres}/bin"}  # an image may have several
+        return scripts.run_job(
+            self._stack(node).containers,
+            self._spec,
+            node,
+            replace(job, environment={**job.environment, **programs}),
+            report,
+            network="host",
+            secrets={f"{self._spec.name}_{node}-files": "/run/secrets"},
+            shared=None,
         )
 
     def refresh(self, names: Sequence[str]) -> None:

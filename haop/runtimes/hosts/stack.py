@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError, HostUnreachable, Refused
@@ -57,9 +57,12 @@ class HostStack:
     @property
     def compose(self) -> "Compose":
         """Runs `docker compose` for this host's containers."""
+        return self._compose_in(self._project.stack)
+
+    def _compose_in(self, folder: Path) -> "Compose":
         from haop.docker.compose import Compose  # noqa: PLC0415 - see above
 
-        return Compose(self._project.stack / f"{self.host.name}.yaml", self._project.root / ENV, ssh.engine(self.host))
+        return Compose(folder / f"{self.host.name}.yaml", self._project.root / ENV, ssh.engine(self.host))
 
     @cached_property
     def sources(self) -> tuple[set[str], set[str]]:
@@ -116,6 +119,11 @@ class HostStack:
         for device in {device for each in services.values() for device in each.devices}:
             image = next(filter(self.containers.has_image, built), base)
             _require_device(self.containers, self.host.name, device, image)
+
+    def build(self, services: Mapping[str, Service], folder: Path, report: "Callable[[str], None]") -> None:
+        """Build the missing images of these services, from a folder with the files of `stack/`."""
+        self.check_base(services, report)
+        self._compose_in(folder).build([*services.values()], self.containers.has_image, report)
 
     def check_etcd(self) -> None:
         """Refuse to downgrade the host's etcd member."""

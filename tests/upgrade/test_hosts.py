@@ -1,0 +1,73 @@
+"""A major upgrade of a Patroni cluster over three hosts."""
+
+import shutil
+from contextlib import contextmanager
+
+import pytest
+
+from haop.cluster import Cluster
+from haop.engines.patroni.services import ETCD_IMAGE
+from haop.project import load
+from haop.system.waiting import wait_until
+from tests import support
+from tests.conftest import require_hosts, require_image
+from tests.hosts.lab import hosts
+from tests.hosts.support import image
+from tests.upgrade.support import assert_contents, current, fill, haop, sql, upgrade, writing
+
+_KEPT = "SELECT setting FROM pg_settings WHERE name = 'temp_buffers'"
+
+
+@contextmanager
+def three_hosts(folder):
+    """The hosts reach no registry, so they get the images of both versions."""
+    require_hosts()
+    images = [each for major in (15, 17) for each in (require_image(major), image(folder / f"v{major}", major))]
+    with hosts(3, [ETCD_IMAGE, *images]) as machines:
+        options = [machine.option for machine in machines]
+        yield support.make_project(
+            folder / "shop", runtime="hosts", hosts=options, nodes=3, postgres=15, durability="sync"
+        )
+
+
+@pytest.mark.matrix_only
+def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
+    """Prints the times; benchmarks, not tests, judge them."""
+    with three_hosts(folder) as cluster:
+        haop(cluster, "up")
+        haop(cluster, "switchover", "--yes")  # etcd then has a higher timeline than the new cluster
+        fill(cluster)
+        as_init_script = 'echo "temp_buffers = 1234" >"$PGDATA/haop-initial.conf"'
+        support.run_shell_on_node(cluster, support.primary_of(cluster), as_init_script)
+        other_operator = Cluster.of(load(shutil.copytree(cluster.project.root, folder / "other")))
+
+        with writing(cluster) as ledger:
+            done = upgrade(cluster, "--to", "17")
+            ledger.await_write()
+        print(f"write gap {ledger.longest_gap:.1f} s, estimated {done['plan']['outage_seconds']} s")
+        ledger.assert_whole(cluster)
+        assert_contents(cluster, 17)
+        assert sql(cluster, _KEPT) == [("1234",)]
+        assert not current(cluster).engine.pending()
+        assert "has PostgreSQL 17 since" in haop(other_operator, "up", code=2).stderr
+
+        haop(cluster, "upgrade", "--back", "--yes", code=-9, interrupt=("kill", "start db"))
+        assert "upgrade was interrupted in" in when_unlocked(other_operator)
+        upgrade(cluster, "--back")
+        assert_contents(cluster, 15)
+        kept = {token for (token,) in sql(cluster, "SELECT token FROM public.ledger")}
+        assert {*ledger.before_longest_gap} <= kept < {*ledger.acknowledged, *kept}
+
+        upgrade(cluster, "--finish")
+        for node in cluster.project.spec.nodes:
+            assert "postgres-" not in support.run_shell_on_node(cluster, node.name, 'ls "$PGDATA/.."')
+
+
+def when_unlocked(cluster):
+    """The refusal of `haop up`, once the lock of a killed command has expired in etcd."""
+
+    def refusal():
+        text = haop(cluster, "up", code=2).stderr
+        return None if "has been running" in text else text
+
+    return wait_until(refusal, deadline=60, pause=1, waiting_for="the lock to expire")
