@@ -38,7 +38,7 @@ def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
         haop(cluster, "switchover", "--yes")  # etcd then has a higher timeline than the new cluster
         fill(cluster)
         as_init_script = 'echo "temp_buffers = 1234" >"$PGDATA/haop-initial.conf"'
-        support.run_shell_on_node(cluster, support.primary_of(cluster), as_init_script)
+        on_node(cluster, support.primary_of(cluster), as_init_script)
         other_operator = Cluster.of(load(shutil.copytree(cluster.project.root, folder / "other")))
 
         with writing(cluster) as ledger:
@@ -60,7 +60,11 @@ def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
 
         upgrade(cluster, "--finish")
         for node in cluster.project.spec.nodes:
-            assert "postgres-" not in support.run_shell_on_node(cluster, node.name, 'ls "$PGDATA/.."')
+            assert "postgres-" not in on_node(cluster, node.name, 'ls "$PGDATA/.."')
+
+
+def on_node(cluster, node, script):
+    return current(cluster).runtime.containers(node).execute(node, "sh", "-euc", script, user="999")
 
 
 def when_unlocked(cluster):
