@@ -385,12 +385,20 @@ class Containers:
 
     def has_image(self, image: str) -> bool:
         """Whether an image is on this machine."""
+        return self.image_id(image) is not None
+
+    def image_id(self, image: str) -> str | None:
+        """The ID of an image; None if it is not on this machine."""
         with translate_errors(f"inspect the image {image}"):
             try:
-                self.client.inspect_image(image)  # type: ignore[no-untyped-call]
+                return str(self.client.inspect_image(image)["Id"])  # type: ignore[no-untyped-call]
             except NotFound:
-                return False
-        return True
+                return None
+
+    def tag(self, image: str, name: str) -> None:
+        """Give an image this name, which another image may have had."""
+        with translate_errors(f"tag the image {name}"):
+            self.client.tag(image, *docker.utils.parse_repository_tag(name), force=True)
 
     def image_environment(self, image: str) -> Sequence[str]:
         """The variables that an image sets, as NAME=value; none if it is not on this machine."""

@@ -116,7 +116,7 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             severity=Severity.WARNING,
             message="the nodes run different PostgreSQL versions: "
             + ", ".join(f"{node.name} {version(node.server.version_num)}" for node in nodes),
-            hint="install the same minor version for every node, then restart them: haop down; haop up",
+            hint="install the same minor version for every node, then restart them: haop upgrade",
         )
     if len({node.server.system_identifier for node in nodes}) > 1:
         yield Finding(

@@ -189,6 +189,10 @@ class Runtime(Protocol):
         """Get the nodes' programs, and refuse settings that they reject. The data may be of another version."""
         return
 
+    def follow_tag(self) -> None:
+        """From this call on, `create` also regards a container as outdated if the nodes' tag names another image."""
+        return
+
     def check_image(self) -> None:
         """Refuse an image of another major version than `haop.toml` names, before a node is stopped or cloned."""
         return

@@ -70,12 +70,14 @@ class Offer:
 
     extensions: Mapping[str, str]  # their default versions
     changed_collations: Sequence[tuple[Collation, str | None]]  # with the version there; "missing" if there is none
+    build: tuple[int, str, str]  # the version as a number and as text, and the folder of the programs
 
     @classmethod
     def parse(cls, source: Source, answer: str) -> "Offer":
         found = json.loads(answer)
         pairs = zip(source.collations, found["collations"], strict=True)
-        return cls(found["extensions"], [(each, version) for each, version in pairs if version != each.version])
+        changed = [(each, version) for each, version in pairs if version != each.version]
+        return cls(found["extensions"], changed, tuple(found["build"]))
 
 
 def examine(cluster: Cluster) -> Source:

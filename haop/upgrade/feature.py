@@ -12,6 +12,7 @@ from haop.upgrade import record
 
 class UpgradeFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        yield from _minor(cluster)
         if not (begun := record.read(cluster.project)):
             return
         if begun.is_settled:
@@ -30,6 +31,22 @@ class UpgradeFeature(Feature):
 
     def after_deletion(self, cluster: Cluster) -> None:
         record.clear(cluster.project)
+        record.clear_minor(cluster.project)
+
+
+def _minor(cluster: Cluster) -> Iterator[Finding]:
+    if (left := record.read_minor(cluster.project)) is None:
+        return
+    if (holder := locks.command(cluster.project)) and holder["command"] == "upgrade":
+        yield Finding(code="upgrade-running", severity=Severity.INFO, message="a minor upgrade is running")
+        return
+    names = ", ".join(sorted({name for name, _ in left}))
+    yield Finding(
+        code="upgrade-interrupted",
+        severity=Severity.WARNING,
+        message="a minor upgrade is not complete" + (f": indexes on text may be wrong in {names}" if left else ""),
+        hint=record.MINOR_REMEDY,
+    )
 
 
 FEATURE = UpgradeFeature()

@@ -1,4 +1,7 @@
-"""The record of a major upgrade, `.haop/upgrade.json`: from the stop of the old primary until `--finish`."""
+"""The record of a major upgrade, `.haop/upgrade.json`: from the stop of the old primary until `--finish`.
+
+That of a minor upgrade, `.haop/upgrade-minor.json`, lists the collations whose indexes are still to be rebuilt.
+"""
 
 import json
 from dataclasses import asdict, dataclass, replace
@@ -8,6 +11,8 @@ from pathlib import Path
 from haop.errors import Refused
 from haop.project import Project
 from haop.system import state_file
+
+MINOR_REMEDY = "complete the upgrade: haop up; haop upgrade"
 
 
 class Phase(StrEnum):
@@ -109,6 +114,28 @@ def require_not_switching(project: Project) -> None:
     """
     if (record := read(project)) and record.is_switching:
         raise Refused(f"{record.summary} was interrupted", hint=record.remedy)
+
+
+def read_minor(project: Project) -> set[tuple[str, int]] | None:
+    """The database and OID of each collation that an unfinished minor upgrade has left; None if there is no upgrade."""
+    try:
+        return {(name, oid) for name, oid in json.loads(_minor_file(project).read_text(encoding="utf-8"))}
+    except FileNotFoundError:
+        return None
+    except (ValueError, TypeError):
+        return set()  # the catalogs still name the collations whose version has changed
+
+
+def write_minor(project: Project, collations: set[tuple[str, int]]) -> None:
+    state_file.replace(_minor_file(project), json.dumps(sorted(collations)))
+
+
+def clear_minor(project: Project) -> None:
+    _minor_file(project).unlink(missing_ok=True)
+
+
+def _minor_file(project: Project) -> Path:
+    return project.state / "upgrade-minor.json"
 
 
 def _file(project: Project) -> Path:

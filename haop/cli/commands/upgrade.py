@@ -40,11 +40,15 @@ def upgrade(
     The rehearsal says what would fail, and how long writes will stop. The old data are kept as the way back, until
     --finish. After an interruption, repeat the command, or use --back.
 
+    Without --to: pull the image, or take the installed programs, and restart one node after the other. Indexes that
+    the new programs sort differently are named first, and rebuilt.
+
     \b
     Exit codes: 0 done, 1 failed (the message says which version runs), 2 refused, 4 no primary.
 
     \b
     Examples:
+      haop upgrade --check
       haop upgrade --to 18 --check
       haop upgrade --to 18
       haop upgrade --finish
@@ -59,8 +63,14 @@ def upgrade(
         _back(cluster, begun, yes=yes, as_json=as_json)
     elif finish:
         _finish(cluster, begun, yes=yes, as_json=as_json)
-    elif to is None:
-        raise Refused("to which version?", hint="rehearse it first: haop upgrade --to VERSION --check")
+    elif to is None or (to == cluster.project.spec.postgres and (image or bindir) and (not begun or begun.is_settled)):
+        if by_dump:
+            raise Refused("--by-dump is for another major version", hint="name it: --to VERSION")
+        if begun and not begun.is_settled:
+            raise Refused(f"{begun.summary} was interrupted", hint=begun.remedy)
+        _minor(cluster, image, bindir, check=check, yes=yes, as_json=as_json)
+    elif record.read_minor(cluster.project) is not None:
+        raise Refused("a minor upgrade is not complete", hint=record.MINOR_REMEDY)
     elif settled := _settle(cluster, begun, to, check=check, as_json=as_json):
         is_repeated = begun and not begun.is_settled and not (image or bindir)
         after = begun.after if begun and is_repeated else configuration.target(settled.project.spec, to, image, bindir)
@@ -106,6 +116,40 @@ def _upgrade(cluster: "Cluster", after: "Programs", *, by_dump: bool, check: boo
     confirm(question, assume=yes)
     updates = yes or by_dump or not plan.extensions or typer.confirm("Update the extensions?", default=True, err=True)
     _show(major.upgrade(plan.conversion, Steps(), update_extensions=updates), plan, as_json=as_json)
+
+
+def _minor(cluster: "Cluster", image: str | None, bindir: str | None, *, check: bool, yes: bool, as_json: bool) -> None:
+    from haop.cli.commands.cluster import show
+    from haop.cli.output.console import Steps, warn
+    from haop.model.server import version
+    from haop.upgrade import configuration, minor
+
+    spec = cluster.project.spec
+    after = configuration.target(spec, spec.postgres, image, bindir) if image or bindir else configuration.current(spec)
+    plan = minor.plan(cluster, after, Steps())
+    changes = [
+        {"database": use.database, "locale": use.locale, "from": use.recorded, "to": there}
+        | {"indexes": [*use.indexes]}
+        for use, there in plan.changed
+    ]
+    steps = {"method": "rolling", "version": version(plan.build.number), "image_id": plan.build.image}
+    steps_document = {**steps, "restart": [*plan.outdated], "collations": changes}
+    document = {"postgres": spec.postgres, "plan": None if plan.is_empty else steps_document, "warnings": plan.warnings}
+    if plan.is_empty:
+        lines = [f"nothing is new: every node runs PostgreSQL {plan.build}", *plan.warnings]
+        _say("\n".join(lines), document, as_json=as_json)
+        return
+    if check:
+        _say("\n".join(plan.lines()), document, as_json=as_json)
+        return
+    _print_plan(plan.lines())
+    confirm("Upgrade, and rebuild these indexes?" if plan.indexes else "Upgrade?", assume=yes)
+    assessment, warnings = minor.upgrade(plan, Steps())
+    for warning in warnings:
+        warn(warning, None)
+    _say(f"every node runs PostgreSQL {plan.build}", {**document, "warnings": warnings}, as_json=as_json)
+    if not as_json:
+        show(plan.new, assessment, as_json=False)
 
 
 def _back(cluster: "Cluster", begun: "Record | None", *, yes: bool, as_json: bool) -> None:

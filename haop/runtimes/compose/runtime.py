@@ -214,6 +214,9 @@ class ComposeRuntime(Runtime):
         preflight.check_image(self._spec, self.stack.containers)
         preflight.check_settings(self.stack.containers, node_image(self._spec), settings)
 
+    def follow_tag(self) -> None:
+        self.stack.creator.follows_tag = True
+
     def refresh(self, names: Sequence[str]) -> None:
         """Run the node script in the containers, which copies the secrets again."""
         for name in names:

@@ -48,6 +48,7 @@ class ContainerCreator:
         self._compose = compose
         self._data = data
         self._cluster = cluster
+        self.follows_tag = False  # only for `haop upgrade`, which has compared the collations
 
     def all(self, services: Mapping[str, Service], networks: Sequence[str], step: Step) -> Sequence[str]:
         """Create missing containers, recreate outdated stopped ones; returns the outdated ones that are running."""
@@ -57,6 +58,11 @@ class ContainerCreator:
         existing = {name: found for name in services if (found := self._containers.inspect(name))}
         hashes = self._compose.hashes() if existing else {}
         outdated = [name for name, found in existing.items() if preflight.hash_of(found) != hashes.get(name)]
+        if self.follows_tag:
+            tag = node_image(self._spec)
+            tagged = self._containers.image_id(tag)
+            moved = (n for n, found in existing.items() if found["Config"]["Image"] == tag and found["Image"] != tagged)
+            outdated += moved
         # These read their secrets only at startup.
         read_once = {name for name in existing if not (is_node(self._spec, name) or services[name].reloads)}
         running = [

@@ -13,6 +13,8 @@ EXCEPTION
     WHEN OTHERS THEN RETURN 'missing';
 END $$;
 SELECT jsonb_build_object(
+    'build', (SELECT jsonb_build_array(current_setting('server_version_num')::int, version(), setting)
+        FROM pg_config WHERE name = 'BINDIR'),
     'extensions', (SELECT jsonb_object_agg(name, default_version) FROM pg_available_extensions),
     'collations', ARRAY(SELECT pg_temp.version_of(pair ->> 0, pair ->> 1)
         FROM jsonb_array_elements(convert_from(decode(current_setting('haop.collations'), 'hex'), 'UTF8')::jsonb) AS pair))

@@ -1,0 +1,201 @@
+"""`haop upgrade` to other programs of the same major version."""
+
+import hashlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from haop.upgrade import configuration
+from haop.upgrade.record import Programs
+from tests import support
+from tests.conftest import require_bindir, require_image
+from tests.upgrade.support import current, haop, old_cluster, sql, upgrade, writing
+
+# The same PostgreSQL, whose C library has another version and sorts en_US by code points.
+_OTHER_ORDER = r"""FROM postgres:15
+RUN rm -rf /usr/lib/locale/locale-archive /usr/lib/locale/en_US.utf8 && cp -r /usr/lib/locale/C.utf8 /usr/lib/locale/en_US.utf8 \
+ && sed -i 's/\x002\.36\x00/\x002.99\x00/' /usr/lib/*-linux-gnu/libc.so.6
+"""
+_TABLES = """SET ROLE shop; SET search_path = public;
+    CREATE TABLE ledger (id bigserial PRIMARY KEY, token bigint);
+    CREATE TABLE words (id serial PRIMARY KEY, word text UNIQUE, code text COLLATE "C" UNIQUE, doc jsonb UNIQUE);
+    CREATE INDEX "Late ones" ON words (id) WHERE word > 'b';
+    INSERT INTO words (word) SELECT letter || n FROM unnest('{a,B,c,D}'::text[]) letter, generate_series(1, 500) n"""
+_AFFECTED = ["public.words_doc_key", "public.words_word_key", 'public."Late ones"']
+
+
+def docker(*arguments, stdin=None):
+    return subprocess.run(
+        ("docker", *arguments), input=stdin, capture_output=True, text=True, check=True
+    ).stdout.strip()
+
+
+def image_id(name):
+    return docker("image", "inspect", "--format", "{{.Id}}", name)
+
+
+class Registry(BaseHTTPRequestHandler):
+    """Serves only a manifest: Docker asks for no layers of an image that it has."""
+
+    def do_GET(self):
+        kind = "application/vnd.docker.distribution.manifest.v2+json"
+        config = {"mediaType": "application/vnd.docker.container.image.v1+json", "size": 1, "digest": self.server.image}
+        body = json.dumps({"schemaVersion": 2, "mediaType": kind, "config": config, "layers": []}).encode()
+        self.send_response(200 if self.server.image else 404)
+        self.send_header("Content-Type", kind)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Docker-Content-Digest", f"sha256:{hashlib.sha256(body).hexdigest()}")
+        self.end_headers()
+        if self.command == "GET":
+            self.wfile.write(body)
+
+    def do_HEAD(self):
+        self.do_GET()
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def registry():
+    """A registry with one floating tag, and two images for it."""
+    base, names = require_image(15), [f"haop-test-minor-{os.getpid()}:{each}" for each in ("old", "new")]
+    docker("build", "-q", "-t", names[0], "-", stdin=f"FROM {base}\nLABEL test={os.getpid()}\n")
+    docker("build", "-q", "-t", names[1], "-", stdin=f"{_OTHER_ORDER}LABEL test={os.getpid()}\n")
+    with ThreadingHTTPServer(("127.0.0.1", 0), Registry) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        server.old, server.new = map(image_id, names)
+        server.image, server.tag = server.old, f"127.0.0.1:{server.server_port}/postgres:15"
+        try:
+            docker("pull", server.tag)
+            yield server
+        finally:
+            server.shutdown()
+            docker("rmi", "--force", server.old, server.new)
+
+
+@pytest.fixture
+def floating(registry):
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", runtime="compose", postgres=15)
+        configuration.write(made.project, Programs(15, image=registry.tag))
+        with support.running(current(made)) as cluster:
+            sql(cluster, _TABLES)
+            yield cluster
+
+
+def on_each(cluster, statement):
+    return [support.sql(cluster, node.name, statement, database="shop") for node in cluster.project.spec.nodes]
+
+
+def starts(cluster):
+    return on_each(cluster, "SELECT pg_postmaster_start_time()")
+
+
+def images(cluster):
+    return [cluster.runtime.containers(node.name).inspect(node.name)["Image"] for node in cluster.project.spec.nodes]
+
+
+def findings(cluster):
+    done = subprocess.run(
+        (sys.executable, "-m", "haop", "-C", cluster.project.root, "status", "--json"),
+        capture_output=True,
+        check=False,
+    )
+    return {each["code"] for each in json.loads(done.stdout)["findings"]}
+
+
+def assert_sorted(cluster):
+    sql(cluster, "CREATE EXTENSION IF NOT EXISTS amcheck SCHEMA public")
+    for index in _AFFECTED:
+        sql(cluster, f"SELECT public.bt_index_check('{index}'::regclass, true)")
+    stale = "SELECT datname FROM pg_database WHERE datcollversion <> pg_database_collation_actual_version(oid)"
+    assert sql(cluster, stale) == []
+
+
+@pytest.mark.matrix_only
+def test_floating_tag_with_another_order(registry, floating):
+    cluster, before = floating, starts(floating)
+    assert "nothing is new" in haop(cluster, "upgrade").stdout
+    registry.image = None
+    assert "cannot pull" in haop(cluster, "upgrade", code=2).stderr
+
+    registry.image = registry.new
+    plan = upgrade(cluster, "--check")["plan"]
+    assert (plan["restart"], plan["image_id"]) == (["db1", "db2"], registry.new)
+    (change,) = (each for each in plan["collations"] if each["database"] == "shop")
+    assert (change["from"], change["to"], change["indexes"]) == ("2.36", "2.99", _AFFECTED)
+    assert "public.words_word_key" in haop(cluster, "upgrade", code=2).stderr  # nobody agrees
+    assert (image_id(registry.tag), starts(cluster)) == (registry.old, before)
+
+    with writing(cluster) as ledger:
+        upgrade(cluster)
+        ledger.await_write()
+    ledger.assert_whole(cluster)
+    assert [*images(cluster), image_id(registry.tag)] == [registry.new] * 3
+    assert sql(cluster, "SELECT min(word) FROM public.words") == [("B1",)]
+    assert_sorted(cluster)
+    assert upgrade(cluster)["plan"] is None
+
+
+@pytest.mark.matrix_only
+def test_indexes_are_not_forgotten(registry, floating):
+    cluster, registry.image = floating, registry.new
+    haop(cluster, "upgrade", "--yes", code=-9, interrupt=("kill", "rebuild the indexes"))
+    assert "upgrade-interrupted" in findings(cluster)
+    assert "not complete" in haop(cluster, "upgrade", "--to", "18", "--yes", code=2).stderr
+    # The wrong index does not find every word, and so accepts some a second time.
+    added = "INSERT INTO public.words (word) SELECT word FROM public.words ON CONFLICT DO NOTHING RETURNING id"
+    duplicates = sql(cluster, added)
+    assert duplicates
+    before = starts(cluster)
+    assert "words_word_key" in haop(cluster, "upgrade", "--yes", code=1).stderr.rpartition("not rebuilt")[2]
+    assert starts(cluster) == before
+    sql(cluster, "DELETE FROM public.words WHERE id > 2000")
+
+    # The way back: the catalog still has the old version, but two indexes have the new order.
+    assert upgrade(cluster, "--image", registry.old)["plan"]["restart"] == ["db1", "db2"]
+    assert images(cluster) == [registry.old] * 2
+    assert_sorted(cluster)
+    assert "upgrade-interrupted" not in findings(cluster)
+
+
+def test_other_programs_on_processes():
+    with old_cluster("local", 15, guard=True) as cluster, support.folder() as folder:
+        sql(cluster, _TABLES)
+        bindir, before = require_bindir(15), starts(cluster)
+        assert upgrade(cluster)["plan"] is None
+        assert "--to" in haop(cluster, "upgrade", "--by-dump", code=2).stderr
+        assert "not installed" in haop(cluster, "upgrade", "--bindir", str(require_bindir(18)), code=2).stderr
+
+        # PostgreSQL finds its other files relative to its programs.
+        copy = folder / bindir.relative_to("/")
+        shutil.copytree(bindir, copy)
+        for option in ("--pkglibdir", "--sharedir"):
+            source = subprocess.check_output((bindir / "pg_config", option), text=True).strip()
+            (link := folder / source.lstrip("/")).parent.mkdir(parents=True, exist_ok=True)
+            link.symlink_to(source)
+        assert upgrade(cluster, "--to", "15", "--bindir", str(copy), "--check")["plan"]["restart"] == ["db1", "db2"]
+        assert starts(cluster) == before
+
+        haop(cluster, "upgrade", "--bindir", str(copy), "--yes", code=1, interrupt=("fail", "restart db2"))
+        assert upgrade(cluster)["plan"]["restart"] == ["db1"]
+        assert on_each(cluster, "SELECT setting FROM pg_config WHERE name = 'BINDIR'") == [[(str(copy),)]] * 2
+
+        # As a package manager does: another build in the same place.
+        server = (copy / "postgres").read_bytes()
+        (copy / "postgres").unlink()
+        (copy / "postgres").write_bytes(server.replace(b", compiled by ", b", Compiled by "))
+        (copy / "postgres").chmod(0o755)
+        with writing(cluster) as ledger:
+            assert upgrade(cluster)["plan"]["restart"] == ["db1", "db2"]
+            ledger.await_write()
+        ledger.assert_whole(cluster)
+        assert on_each(cluster, "SELECT version() LIKE '%Compiled by%'") == [[(True,)]] * 2
+        support.destroy(current(cluster))  # while its programs exist
