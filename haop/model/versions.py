@@ -13,7 +13,7 @@ class Version:
     """A major version. Templates have it as `version`."""
 
     major: int
-    released: bool = True  # haop chooses no other by itself
+    released: bool = True  # haop is tested with a release, not only a candidate; `haop init` prefers these
     # Binary formats.
     control_version: int  # PG_CONTROL_VERSION of pg_control.h
     min_recovery_offset: int  # of minRecoveryPoint in the control file

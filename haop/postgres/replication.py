@@ -9,13 +9,14 @@ from pathlib import PurePosixPath
 from psycopg import errors, sql
 from psycopg.rows import dict_row
 
-from haop.errors import HaopError
+from haop.errors import DeadlineExceeded, HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
 from haop.model.settings import quorum
 from haop.postgres.connection import BoundedConnection, query
 from haop.postgres.observe import forks
 from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.waiting import wait_until
 
 # The content of a placeholder history file, for a timeline of another node: a comment.
 _PLACEHOLDER = "# of another node"
@@ -24,7 +25,8 @@ _PLACEHOLDER = "# of another node"
 _BACKUP_PREFIX = "haop.before_"
 # A web request's query blocks replay for less than this, and may finish.
 _GRACE_SECONDS = 0.05
-_OVERRIDDEN = ("recovery_min_apply_delay", "restore_command")
+_SUMMARIZER_SECONDS = 0.25
+_OVERRIDDEN = ("recovery_min_apply_delay", "restore_command", "summarize_wal")
 _AUTO_CONF = """
 SELECT name, setting FROM pg_file_settings
 WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf' ORDER BY seqno
@@ -157,7 +159,8 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
     """Make a standby restore WAL segments and history files from a folder that its server can read.
 
     Within this block the standby has no upstream: replay would wait while the WAL receiver tries to reach a node that
-    is down. A replay delay is switched off. `restore_command` and the delay stay changed until `restore_overrides`.
+    is down. A replay delay and the WAL summarizer are switched off. These and `restore_command` stay changed until
+    `restore_overrides`.
 
     Raises:
         HaopError: the folder's name cannot be written in a setting.
@@ -169,6 +172,7 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
     # archive's last segment is called partial.
     path = shlex.quote(f"{folder}/").replace("%", "%%")
     conninfo = upstream(connection)
+    _stop_summarizer(connection)
     override(
         connection,
         "restore_command",
@@ -181,6 +185,24 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
         yield
     finally:
         _set(connection, primary_conninfo=conninfo)
+
+
+def _stop_summarizer(connection: BoundedConnection) -> None:
+    """Stop the WAL summarizer, if there is one. When it starts again, it continues after its last summary.
+
+    It keeps reading its open segment after a restored one has replaced the file, fails there, and sleeps for 10 s, deaf
+    to signals (walsummarizer.c). A shutdown waits for it, and from PostgreSQL 19 on a promotion does, too.
+    """
+
+    def is_stopped() -> bool:
+        statement = "SELECT FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walsummarizer'"
+        return connection.execute(statement).fetchone() is None
+
+    if is_stopped():
+        return
+    override(connection, "summarize_wal", "off")
+    with suppress(DeadlineExceeded):  # a busy one ends at its next record
+        wait_until(is_stopped, deadline=_SUMMARIZER_SECONDS, pause=0.002, waiting_for="the WAL summarizer to stop")
 
 
 @contextmanager

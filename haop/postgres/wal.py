@@ -1,6 +1,6 @@
 """Finds the end of a stopped server's WAL in its segments. Pure: the caller provides the function that reads them.
 
-The format (xlog_internal.h, xlogrecord.h) and the rules (xlogreader.c) are those of PostgreSQL 15 to 18. A page header
+The format (xlog_internal.h, xlogrecord.h) and the rules (xlogreader.c) are those of each known version. A page header
 contains the page's own address. Records can continue over pages; each has a checksum and the position of the previous
 record. The WAL ends where a page has zeros or old content of a recycled segment.
 
@@ -19,6 +19,7 @@ from typing import TypeAlias
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
+from haop.model.versions import VERSIONS, UnknownFormat
 
 # Returns the bytes of a segment from an offset on, in chunks; nothing if the segment does not exist.
 Source: TypeAlias = Callable[[str, int], Generator[bytes, None, None]]
@@ -26,6 +27,7 @@ Source: TypeAlias = Callable[[str, int], Generator[bytes, None, None]]
 _PAGE = struct.Struct("<HHIQI4x")  # magic, flags, timeline, address, remaining bytes of a record from the previous page
 _LONG = struct.Struct("<QII")  # system identifier, segment size, page size; only on a segment's first page
 _RECORD = struct.Struct("<I4xQBB2xI")  # length, position of the previous record, flags, resource manager, checksum
+_MAGICS = frozenset(each.wal_magic for each in VERSIONS.values())
 _CONTINUES, _IS_LONG, _OVERWRITES, _FLAGS = 1, 2, 8, 15
 _CHECKSUMMED_BYTES = 20  # header bytes that the checksum covers; the checksum follows
 _SWITCH = (0, 0x40)  # resource manager and flags of a record after which the rest of the segment is empty
@@ -99,6 +101,7 @@ class Wal:
     def __init__(self, source: Source, layout: WalLayout) -> None:
         self._source = source
         self._layout = layout
+        self._unknown_magic: int | None = None  # of a page that is valid otherwise
 
     def end(self, received: Lsn) -> Lsn:
         """The end of the last complete record, as a server reports it after replay; it may lie after damaged WAL.
@@ -111,6 +114,7 @@ class Wal:
 
         Raises:
             UnreadableWalError: there is no readable WAL before or after that position.
+            UnknownFormat: the WAL there is of a version that haop does not know.
         """
         end = self._end_reaching(received.position)
         seen = received.position if end is None else end
@@ -118,6 +122,8 @@ class Wal:
             pages = self._last_pages(beyond)
             end = self._walk(pages, 0, end or 0)
             seen = max(end, pages[-1].at + 1)
+        if end is None and self._unknown_magic is not None:
+            raise UnknownFormat("the WAL", f"magic number {self._unknown_magic:04X}")
         if end is None:
             raise UnreadableWalError(f"the WAL up to {received} is missing or damaged")
         return Lsn(end)
@@ -230,7 +236,11 @@ class Wal:
         """The page if its header is valid for this address (XLogReaderValidatePageHeader); else None."""
         magic, flags, timeline, at, remaining_length = _PAGE.unpack_from(content)
         is_first = address % self._layout.segment == 0
-        if at != address or flags & ~_FLAGS or bool(flags & _IS_LONG) != is_first or magic >> 8 != 0xD1:
+        if at != address or flags & ~_FLAGS or bool(flags & _IS_LONG) != is_first:
+            return None
+        if magic not in _MAGICS:
+            if before is None and magic > min(_MAGICS):  # else it is damaged
+                self._unknown_magic = magic
             return None
         if timeline > self._layout.timeline or (before and (timeline < before.timeline or magic != before.magic)):
             return None

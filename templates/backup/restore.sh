@@ -75,7 +75,7 @@ backup_chain() {  # ID: the backup and its parents, the oldest first, each with 
 }
 
 space_for() {  # ID: the KiB that its restore needs. Without hard links, the backups of a chain need space in addition to the result
-    backup_chain "$1" | awk -v major="$major" '{ sum += $2 } END { printf "%.0f", (NR > 1 && major < 18 ? 2 : 1) * sum }'
+    backup_chain "$1" | awk -v links="$combines_by_links" '{ sum += $2 } END { printf "%.0f", (NR > 1 && links == "" ? 2 : 1) * sum }'
 }
 
 assemble() {  # a data directory as it was when the backup was taken
@@ -99,7 +99,7 @@ assemble() {  # a data directory as it was when the backup was taken
     if [ "$#" -eq 1 ]; then
         mv "$1" "$folder"
     else
-        if [ "$major" -ge 18 ]; then set -- --link "$@"; fi
+        if [ "$combines_by_links" ]; then set -- --link "$@"; fi
         "${bin}pg_combinebackup" --no-sync --no-manifest --output "$folder" "$@" 2>"$private/log" &
         wait_throttled || refuse "pg_combinebackup failed: $(error_of "$(cat "$private/log")")"
     fi

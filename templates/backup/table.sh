@@ -22,7 +22,7 @@ SQL
     shift 4
     printf '%s\n' "$@" >"$private/live"
     options=$PGOPTIONS
-    if [ "$major" -ge 17 ]; then options="$options -c event_triggers=off"; fi  # a login trigger could run
+    if [ "$login_triggers" ]; then options="$options -c event_triggers=off"; fi  # a login trigger could run
     (PGOPTIONS=$options psql_in_copy -v new="$owner" -v wish="$wish" -v folder="$private" -f "$private/prepare.sql" >/dev/null)
     dump pre-data
     dump post-data

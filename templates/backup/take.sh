@@ -27,13 +27,17 @@ take() {  # prints the new backup's line of list_backups
     if [ "$spaces" ]; then refuse "tablespaces cannot be backed up ($spaces): move their tables to pg_default"; fi
     parent=$(newest_restorable)
     # An incremental backup reads only changed blocks, so it is taken from the primary. A standby would first have to wait for a checkpoint.
-    if [ "$major" -lt 17 ] || [ "${1:-}" = full ] || [ -z "$parent" ] ||
+    if [ -z "$incremental_backups" ] || [ "${1:-}" = full ] || [ -z "$parent" ] ||
         ! base_backup read-write --incremental "$backups/$parent/backup_manifest"; then
         # The first backup is taken from the primary: a standby's may need WAL from before the start of the archive.
         if [ "$parent" ]; then base_backup prefer-standby; else base_backup read-write; fi
         parent=-
     fi
     ended=$(now)
+    format=$(manifest_field PostgreSQL-Backup-Manifest-Version)
+    if [ "$format" != "$manifest_version" ]; then
+        refuse "the backup's manifest has a format that haop does not know (version $format); install a newer haop"
+    fi
     end=$(manifest_field End-LSN | head -n 1) timeline=$(manifest_field Timeline | head -n 1)
     await_received "$timeline" "$end"
     sync "$new"/* "$new"

@@ -7,12 +7,12 @@ quoted() {  # quotes a value for a connection string
     printf "'%s'" "$(printf '%s' "$1" | sed "s/[\\\\']/\\\\&/g")"
 }
 
-# shellcheck disable=SC2154 # every script that connects to PostgreSQL sets major
+# shellcheck disable=SC2154 # every script that connects to PostgreSQL sets require_auth
 auth_options() {  # connection options that keep the password from an unauthenticated server
     if [ -f "$HAOP_SECRETS/ca.crt" ]; then
         printf ' sslmode=verify-full sslrootcert=%s channel_binding=require' "$(quoted "$HAOP_SECRETS/ca.crt")"
-    elif [ "$major" -ge 16 ]; then
-        printf ' require_auth=scram-sha-256'  # since libpq 16
+    elif [ "$require_auth" ]; then
+        printf ' require_auth=scram-sha-256'
     fi
 }
 

@@ -12,6 +12,11 @@ check_identity() {
     elif [ "$system" != "$(cat "$identity")" ]; then
         refuse "$PGDATA belongs to another cluster (system identifier $system)"
     fi
+    # pg_controldata only warns of another format, and prints wrong values.
+    format=$(($(od -A n -t u4 -j 8 -N 4 "$PGDATA/global/pg_control")))
+    if [ "$format" -ne "$control_version" ]; then
+        refuse "$PGDATA/global/pg_control has a format that haop does not know (version $format): it is damaged, or of a beta version"
+    fi
 }
 
 prepare_empty() {

@@ -77,7 +77,7 @@ reset_query() {
     printf 'RESET ROLE; '
     if version_is_before 1.21; then
         printf 'DEALLOCATE ALL; '  # the next client may have a prepared statement of the same name
-    elif ! version_is_before 1.26 && [ "$major" -lt 18 ]; then
+    elif ! version_is_before 1.26 && [ -z "$reports_search_path" ]; then
         # These servers do not report search_path. PgBouncer would miss the reset, and not restore the client's startup value:
         # terminate the session instead.
         printf '%s ' "SELECT pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) WHERE" \

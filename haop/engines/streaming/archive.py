@@ -6,6 +6,7 @@ from pathlib import PurePosixPath
 
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
+from haop.model.versions import UnknownFormat
 from haop.postgres import control
 from haop.postgres.replication import StandbyPosition
 from haop.postgres.wal import UnreadableWalError, Wal, WalLayout
@@ -44,7 +45,7 @@ class ArchivedWal:
         wal = Wal(lambda name, offset: self.read_chunks("", _WAL / name, offset), layout)
         try:
             return wal.end(Lsn(number * at.segment)) <= at.received
-        except UnreadableWalError:
+        except (UnreadableWalError, UnknownFormat):
             return False
 
     def _archived_path(self, path: PurePosixPath) -> PurePosixPath:
