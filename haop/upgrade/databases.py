@@ -10,6 +10,7 @@ from haop.errors import ConnectionFailed, NoPrimary
 from haop.postgres.connection import BoundedConnection, connected, query
 
 _LONG_SECONDS = 24 * 3600.0  # a statement that takes as long as the data are large
+_UNLOGGED = "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"
 _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-provider=builtin", "--builtin-locale")}
 
 
@@ -44,6 +45,7 @@ class Source:
     closed: Sequence[str]  # databases that allow no connections
     extensions: frozenset[tuple[str, str]]  # name and version
     collations: Sequence[Collation]
+    unlogged: Sequence[str]  # tables and sequences, each with its database
 
     @property
     def initdb_options(self) -> tuple[str, ...]:
@@ -84,13 +86,15 @@ def examine(cluster: Cluster) -> Source:
     """Ask the primary, in every database."""
     extensions: set[tuple[str, str]] = set()
     collations: list[Collation] = []
+    unlogged: list[str] = []
     for database, link in each_database(cluster):
         extensions.update(link.execute("SELECT extname::text, extversion FROM pg_extension"))
         collations += [Collation(database, *row) for row in link.execute(query("upgrade/collations"))]
+        unlogged += [f"{name} of {database}" for (name,) in link.execute(_UNLOGGED)]
     with primary(cluster) as link:
         cursor = link.execute(query("upgrade/cluster"))
         values = dict(zip((column.name for column in cursor.description or ()), cursor.fetchall()[0], strict=True))
-    return Source(**values, extensions=frozenset(extensions), collations=collations)
+    return Source(**values, extensions=frozenset(extensions), collations=collations, unlogged=unlogged)
 
 
 def primary(cluster: Cluster, database: str = "postgres") -> AbstractContextManager[BoundedConnection]:

@@ -91,7 +91,7 @@ def resume(project: Project, begun: Record, progress: Progress) -> Result:
             _configure(new, begun.after, begun.primary, progress)
             _start_primary(new, begun, progress)
         else:
-            up.up(new, progress)
+            up.up(new, progress, declarations=False)
         return _complete(new, begun, progress)
 
 
@@ -194,7 +194,7 @@ def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
         backups.switch_history(new, progress)
         begun = record.write(new.project, begun, Phase.SERVING)
         jobs.run(new, begun.primary, "discard")
-        up.up(new, progress)
+        up.up(new, progress, declarations=False)
     with guard_hold.release(new.project, "upgrade"):
         with progress.step("update extensions" if begun.update_extensions else "look for outdated extensions"):
             warnings = databases.update_extensions(new, agreed=begun.update_extensions)
@@ -255,7 +255,7 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         else:
             jobs.run(old, begun.primary, "discard", str(begun.after.postgres))
             record.clear(project)
-        assessment = up.up(old, progress)
+        assessment = up.up(old, progress, declarations=False)
         if begun.started_at:  # the old version's backups may have been pruned
             backups.take_first_backup(old, progress)
             assessment = status.observe(old)

@@ -219,9 +219,8 @@ def _roll(found: Plan, progress: Progress) -> None:
     try:
         if found.outdated:
             restart.rolling(new, progress, restart.prepare(new, progress), only=frozenset(found.outdated))
-        up.up(new, progress)  # the guard, and the sidecars that run the nodes' programs
-        if behind := [name for name in found.outdated if _build(new, name) != found.build]:
-            raise HaopError(f"{', '.join(behind)} did not start with PostgreSQL {found.build}")
+        up.up(new, progress, declarations=False)  # the guard, and the sidecars that run the nodes' programs
+        _require_new_programs(found)
     except HaopError as error:
         hint = f"{error.hint}; then {record.MINOR_REMEDY}" if error.hint else record.MINOR_REMEDY
         if old := found.outdated.get(found.primary):
@@ -230,6 +229,11 @@ def _roll(found: Plan, progress: Progress) -> None:
                 f"; to return, first set {key} in haop.toml" if old.image or old.bindir != found.build.bindir else ""
             )
         raise HaopError(f"the upgrade is not complete: {error.message}", hint=hint) from error
+
+
+def _require_new_programs(found: Plan) -> None:
+    if behind := [name for name in found.outdated if _build(found.new, name) != found.build]:
+        raise HaopError(f"{', '.join(behind)} did not start with PostgreSQL {found.build}")
 
 
 def _rebuild(found: Plan, progress: Progress) -> None:

@@ -187,6 +187,10 @@ def _left_behind(conversion: Conversion) -> Iterator[str]:
     own = {*(node.slot for node in spec.nodes), *(slot for each in spec.sidecars.values() for slot in each.slots)}
     for slot in (slot for slot in conversion.source.slots if slot not in own):
         yield f"the replication slot {slot} is not carried over: its reader must begin again"
+    if isinstance(conversion.old.engine, Upgradable) and conversion.source.unlogged:
+        # Patroni starts each server in recovery, which resets them.
+        names = ", ".join(conversion.source.unlogged)
+        yield f"as at every start under Patroni, unlogged tables are emptied and their sequences begin again: {names}"
     if conversion.by_dump or not VERSIONS[spec.postgres].keeps_subscriptions:
         for name in conversion.source.subscriptions:
             yield f"the subscription {name} is disabled afterwards, and has lost its position and its tables' state"

@@ -13,7 +13,7 @@ set_aside() {
         if [ -e "$PGDATA.$name" ]; then rm -rf "$aside/data.$name"; mv "$PGDATA.$name" "$aside/data.$name"; fi
     done
     mv "$PGDATA" "$aside/data"
-    echo "include 'FENCED by haop: the cluster runs another version; see haop upgrade --help'" >>"$aside/data/postgresql.auto.conf"
+    echo "include 'FENCED by haop: the cluster runs another version; see docs/upgrades.md'" >>"$aside/data/postgresql.auto.conf"
 }
 
 put_back() {

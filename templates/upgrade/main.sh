@@ -15,7 +15,7 @@ clean_up() {
 own "$private"
 cd "$private"
 exec 6<&0
-{ cat <&6; kill 0; } >/dev/null 2>&1 &  # the input closes when haop exits
+{ cat <&6; kill 0; } >/dev/null 2>&1 &  # the input closes when the command that started this has ended
 watcher=$!
 while sleep 3 >/dev/null 2>&1; do echo .; done &  # or Docker's client would time out
 pulse=$!

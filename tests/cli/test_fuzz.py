@@ -88,7 +88,7 @@ def projects(folder: Path, no_docker: None, monkeypatch: pytest.MonkeyPatch) -> 
         root = folder / "a" / "b" / "c" / "d" / runtime
         done = CliRunner().invoke(app, ["init", str(root), "--runtime", runtime, "--first-port", "20100"])
         assert done.exit_code == 0, done.output
-        toml = re.sub(r"^# (\[[\w.]+\]|\w+ = )", r"\1", (root / "haop.toml").read_text(), flags=re.MULTILINE)
+        toml = re.sub(r"^# (\[+[\w.]+\]+|\w+ = )", r"\1", (root / "haop.toml").read_text(), flags=re.MULTILINE)
         # [web] has an image or a build, [monitoring] excludes [notify]; user and programs are those of this machine.
         toml = re.sub(
             r"^((build|user|bindir|init_scripts|sync_strict) = |\[notify\]).*\n", "", toml, flags=re.MULTILINE

@@ -117,7 +117,7 @@ def test_minimal_config_takes_the_defaults() -> None:
     ("old", "new", "problem"),
     [
         ('name = "shop"\npostgres', "postgres", "cluster.name: missing"),
-        ("postgres = 18", "postgres = 14", "cluster.postgres: expected 15, 16, 17 or 18, not 14"),
+        ("postgres = 18", "postgres = 14", "cluster.postgres: expected 15, 16, 17, 18 or 19, not 14"),
         ("postgres = 18", 'postgres = 18\ndurabilty = "sync"', "unknown key; did you mean 'durability'?"),
         ("postgres = 18", 'postgres = 18\nruntime = "nomad"', "cluster.runtime: expected compose, local or hosts"),
         ('"db2"', '"db1"', "nodes\\[1\\].name: 'db1' is already the name of nodes\\[0\\]"),

@@ -99,11 +99,11 @@ def fill(cluster, tables=300):
     sql(cluster, "ALTER SYSTEM SET work_mem = '7MB'")
 
 
-def assert_contents(cluster, major):
+def assert_contents(cluster, major, *, unlogged_rows=1000):
     assert sql(cluster, "SELECT current_setting('server_version_num')::int / 10000") == [(major,)]
     assert current(cluster).project.spec.postgres == major
     assert sql(cluster, "SELECT count(*) FROM public.t1") == [(100,)]
-    assert sql(cluster, "SELECT count(*) FROM public.sessions") == [(1000,)]
+    assert sql(cluster, "SELECT count(*) FROM public.sessions") == [(unlogged_rows,)]
     assert sql(cluster, "SELECT lo_get(4711)") == [(b"a large object",)]
     assert sql(cluster, "SELECT note FROM public.notes", "other one") == [("ñ",)]
     assert sql(cluster, "SELECT setting FROM pg_file_settings WHERE name = 'work_mem' AND applied") == [("7MB",)]

@@ -46,7 +46,8 @@ def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
             ledger.await_write()
         print(f"write gap {ledger.longest_gap:.1f} s, estimated {done['plan']['outage_seconds']} s")
         ledger.assert_whole(cluster)
-        assert_contents(cluster, 17)
+        assert_contents(cluster, 17, unlogged_rows=0)
+        assert "begin again: public.sessions of shop" in str(done["plan"]["warnings"])
         assert sql(cluster, _KEPT) == [("1234",)]
         assert not current(cluster).engine.pending()
         assert "has PostgreSQL 17 since" in haop(other_operator, "up", code=2).stderr
@@ -54,7 +55,7 @@ def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
         haop(cluster, "upgrade", "--back", "--yes", code=-9, interrupt=("kill", "start db"))
         assert "upgrade was interrupted in" in when_unlocked(other_operator)
         upgrade(cluster, "--back")
-        assert_contents(cluster, 15)
+        assert_contents(cluster, 15, unlogged_rows=0)
         kept = {token for (token,) in sql(cluster, "SELECT token FROM public.ledger")}
         assert {*ledger.before_longest_gap} <= kept < {*ledger.acknowledged, *kept}
 

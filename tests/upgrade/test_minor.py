@@ -19,8 +19,9 @@ from tests.upgrade.support import current, haop, old_cluster, sql, upgrade, writ
 
 # The same PostgreSQL, whose C library has another version and sorts en_US by code points.
 _OTHER_ORDER = r"""FROM postgres:15
-RUN rm -rf /usr/lib/locale/locale-archive /usr/lib/locale/en_US.utf8 && cp -r /usr/lib/locale/C.utf8 /usr/lib/locale/en_US.utf8 \
- && sed -i 's/\x002\.36\x00/\x002.99\x00/' /usr/lib/*-linux-gnu/libc.so.6
+RUN rm -rf /usr/lib/locale/locale-archive /usr/lib/locale/en_US.utf8 \
+ && cp -r /usr/lib/locale/C.utf8 /usr/lib/locale/en_US.utf8 \
+ && sed -i 's/glibc 2\.36\x00/glibc 2.99\x00/; s/\x002\.36\x00/\x002.99\x00/' /usr/lib/*-linux-gnu/libc.so.6
 """
 _TABLES = """SET ROLE shop; SET search_path = public;
     CREATE TABLE ledger (id bigserial PRIMARY KEY, token bigint);

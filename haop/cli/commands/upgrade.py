@@ -56,7 +56,8 @@ def upgrade(
     from haop.upgrade import configuration, record
 
     if (back or finish) and (to or check or by_dump or image or bindir or (back and finish)):
-        raise Refused("--back and --finish take no other options than --yes and --json", hint="haop upgrade --help")
+        hint = "haop upgrade --back" if back else "haop upgrade --finish"
+        raise Refused("--back and --finish take no other options than --yes and --json", hint=hint)
     cluster = open_cluster(ctx, changing="upgrade")
     begun = record.read(cluster.project)
     if back:
