@@ -1,1 +1,6 @@
 """The command line: each command parses arguments, calls one operation and prints the result. Begin with `app.py`."""
+
+import gc
+
+# Before the first large import: collections that scan the new modules would take a fifth of a command's time.
+gc.set_threshold(50_000)

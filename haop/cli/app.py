@@ -185,9 +185,7 @@ app.add_typer(salvage.app, name="salvage", cls=HabitGroup)
 
 def main() -> None:
     """The entry point of the command `haop`."""
-    # Garbage collection that scans the modules, during imports and at exit, would take a fifth of a command's time.
-    gc.set_threshold(50_000)
-    atexit.register(gc.freeze)
+    atexit.register(gc.freeze)  # or the collection at exit would scan all modules
     terminal.escape_unencodable()
     terminal.handle_signals()
     terminal.clear_libpq_environment()
