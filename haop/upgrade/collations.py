@@ -1,12 +1,13 @@
 """The indexes that other programs would sort differently, and their rebuild."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
 from haop.postgres.connection import connected, query
 from haop.upgrade import databases
+from haop.upgrade.databases import Collation
 
 _DEFAULT = 100  # the OID of a database's default collation
 _LOCK_TIMEOUT = "SET lock_timeout = '30s'"  # all queries of the table wait behind a REINDEX that waits
@@ -16,36 +17,22 @@ _REFRESH_DEFAULT = """UPDATE pg_database SET datcollversion = pg_database_collat
 _REFRESH = "UPDATE pg_collation SET collversion = pg_collation_actual_version(oid) WHERE oid = {}"
 
 
-@dataclass(frozen=True, slots=True)
-class Use:
-    """A collation in one database, as one node sees it; see `sql/sorted.sql`."""
-
-    database: str
-    oid: int
-    provider: str
-    locale: str
-    recorded: str | None
-    actual: str | None
-    indexes: Sequence[str]
-    partitioned: Sequence[str]  # tables with ranges of text as their partitions
-
-
-def uses(cluster: Cluster, node: str, names: Sequence[str]) -> list[Use]:
+def uses(cluster: Cluster, node: str, names: Sequence[str]) -> list[Collation]:
     """The collations that these databases use."""
     found = []
     for name in names:
         login = replace(cluster.accounts.admin, database=name)
         with connected(cluster.runtime.endpoint(node), login, answer_seconds=300) as link:
-            found += [Use(name, *row) for row in link.execute(query("upgrade/sorted"))]
+            found += [Collation(name, *row) for row in link.execute(query("upgrade/collations"))]
     return found
 
 
-def indexes(changed: Sequence[Use]) -> list[str]:
+def indexes(changed: Sequence[Collation]) -> list[str]:
     """The indexes of one database's collations, each once."""
     return [*dict.fromkeys(index for use in changed for index in use.indexes)]
 
 
-def rebuild(cluster: Cluster, database: str, changed: Sequence[Use], say: Callable[[str], None]) -> list[str]:
+def rebuild(cluster: Cluster, database: str, changed: Sequence[Collation], say: Callable[[str], None]) -> list[str]:
     """Rebuild the indexes of these collations; if all succeed, record the present versions. Returns the failures."""
     failures, began_on = [], _primary(cluster)
     for index in indexes(changed):

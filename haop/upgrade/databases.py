@@ -16,13 +16,16 @@ _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-pr
 
 @dataclass(frozen=True, slots=True)
 class Collation:
-    """A collation that a database uses."""
+    """A collation that a database uses, as one node sees it; see `sql/collations.sql`."""
 
     database: str
+    oid: int
     provider: str  # "c": the C library; "i": ICU
     locale: str
-    version: str | None  # None: its provider names none
+    recorded: str | None  # the version in the catalog
+    actual: str | None  # the version of the node's library; None: it names none
     indexes: Sequence[str]
+    partitioned: Sequence[str]  # tables with ranges of text as their partitions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +81,7 @@ class Offer:
     def parse(cls, source: Source, answer: str) -> "Offer":
         found = json.loads(answer)
         pairs = zip(source.collations, found["collations"], strict=True)
-        changed = [(each, version) for each, version in pairs if version != each.version]
+        changed = [(each, version) for each, version in pairs if version != each.actual]
         return cls(found["extensions"], changed, tuple(found["build"]))
 
 

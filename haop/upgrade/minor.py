@@ -16,7 +16,6 @@ from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, images, record
-from haop.upgrade.collations import Use
 from haop.upgrade.conversion import Conversion
 from haop.upgrade.databases import Collation, Offer
 from haop.upgrade.jobs import StepFailed
@@ -49,7 +48,7 @@ class Plan:
     image: images.Image | None
     build: Build
     outdated: Mapping[str, Build]  # the nodes to restart, with what they run
-    changed: Sequence[tuple[Use, str | None]]  # collations whose indexes must be rebuilt, with their new version
+    changed: Sequence[tuple[Collation, str | None]]  # collations whose indexes must be rebuilt, with their new version
     is_configured: bool  # whether haop.toml and the tag name the new programs
 
     @property
@@ -57,7 +56,7 @@ class Plan:
         return self.is_configured and not (self.outdated or self.changed)
 
     @property
-    def by_database(self) -> Mapping[str, Sequence[Use]]:
+    def by_database(self) -> Mapping[str, Sequence[Collation]]:
         return {use.database: [u for u, _ in self.changed if u.database == use.database] for use, _ in self.changed}
 
     @property
@@ -124,10 +123,10 @@ def plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
             tried = configuration.cluster_with(cluster.project, replace(after, image=image.id))
         names = databases.names(cluster)
         uses = {node.name: collations.uses(cluster, node.name, names) for node in cluster.project.spec.nodes}
-        offer = _examine(cluster, tried, primary, uses[primary], progress)
+        offer = _examine(cluster, tried, primary, progress)
     there = {(each.provider, each.locale): found for each, found in offer.changed_collations}
 
-    def new_version(use: Use) -> str | None:
+    def new_version(use: Collation) -> str | None:
         return there.get((use.provider, use.locale), use.actual)
 
     build = Build(*offer.build, image.id if image else None)
@@ -181,14 +180,13 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
     return status.observe(new), [*found.warnings, *databases.update_extensions(new, agreed=False)]
 
 
-def _examine(old: Cluster, new: Cluster, node: str, uses: Sequence[Use], progress: Progress) -> Offer:
+def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer:
     """Ask an empty, temporary cluster of the new programs. Refuses those that lack something."""
     new.runtime.check_programs(new.settings(), progress.step)
     if old.runtime.tls != new.runtime.tls:
         which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
         raise Refused(f"the new programs have {which}", hint="name a build like the old one: --bindir")
-    used = [Collation(use.database, use.provider, use.locale, use.actual, use.indexes) for use in uses]
-    source = replace(databases.examine(old), collations=used)
+    source = databases.examine(old)
     trial = Conversion(old=new, new=new, node=node, source=source, by_dump=True)  # a dump needs no old programs
     hint = "choose programs that have what the cluster uses"
     try:

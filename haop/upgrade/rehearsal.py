@@ -176,7 +176,7 @@ def _require_same_contents(conversion: Conversion, offer: Offer) -> None:
             raise Refused(f"PostgreSQL {version} lacks {subject}", hint="choose programs on a system that has it")
         if not conversion.by_dump:
             raise Refused(
-                f"{subject} changes its version from {collation.version or 'none'} to {there or 'none'}: "
+                f"{subject} changes its version from {collation.actual or 'none'} to {there or 'none'}: "
                 "indexes on text would be wrong",
                 hint=f"choose programs on the same system as the old ones; or: {_by_dump(version)}",
             )

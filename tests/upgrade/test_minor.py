@@ -21,7 +21,7 @@ from tests.upgrade.support import current, haop, old_cluster, sql, upgrade, writ
 _OTHER_ORDER = r"""FROM postgres:15
 RUN rm -rf /usr/lib/locale/locale-archive /usr/lib/locale/en_US.utf8 \
  && cp -r /usr/lib/locale/C.utf8 /usr/lib/locale/en_US.utf8 \
- && sed -i 's/glibc 2\.36\x00/glibc 2.99\x00/; s/\x002\.36\x00/\x002.99\x00/' /usr/lib/*-linux-gnu/libc.so.6
+ && sed -i 's/ 2\.36\x00/ 2.99\x00/g' /usr/lib/*-linux-gnu/libc.so.6
 """
 _TABLES = """SET ROLE shop; SET search_path = public;
     CREATE TABLE ledger (id bigserial PRIMARY KEY, token bigint);
@@ -87,6 +87,9 @@ def floating(registry):
         made = support.make_project(folder / "shop", runtime="compose", postgres=15)
         configuration.write(made.project, Programs(15, image=registry.tag))
         with support.running(current(made)) as cluster:
+            # As an adopted database has it; haop's own locale has no version.
+            sql(cluster, "DROP DATABASE shop WITH (FORCE)", "postgres")
+            sql(cluster, "CREATE DATABASE shop OWNER shop TEMPLATE template0 LOCALE 'en_US.utf8'", "postgres")
             sql(cluster, _TABLES)
             yield cluster
 
