@@ -45,7 +45,7 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes}
                 | {kind.name: kind.of(ProxySpec()) for kind in ENDPOINTS},
             )
-            upgrade = {"upgrade.sh": rendering.script("upgrade.sh", spec)}
+            upgrade = {name: rendering.script(name, spec) for name in ("upgrade.sh", "adoption/adopt.sh")}
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack() | upgrade
     project = initialise(folder / "spread", InitOptions(runtime="hosts", engine="patroni")).project
     with (project.root / "haop.toml").open("a") as config:

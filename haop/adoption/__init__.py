@@ -1,5 +1,5 @@
 """`haop adopt`: turns an existing PostgreSQL container into a cluster.
 
 Begin with `plan.py`, which inspects the container and builds the plan from `problems.py` and `rules.py`. `adopt.py`
-executes the plan, and `undo.py` reverts it.
+executes the plan, and `undo.py` reverts it. A version that is too old for a cluster comes by `dump.py`.
 """

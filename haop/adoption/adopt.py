@@ -1,31 +1,32 @@
 """`haop adopt`: an existing container's database becomes the first node of a cluster, without copying its data.
 
 All slow steps run while the old server still runs: images, containers, roles. Until it is stopped, the
-adoption can be abandoned: the project's folder is new, and the old server only has a few more roles.
+adoption can be abandoned: the project's folder is new, and the old server only has a few more roles. A version
+that is too old for a cluster is copied instead: see `dump.py`.
 """
 
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
-from shlex import quote
 
-from haop.adoption import container, override, plan, record
+from haop.adoption import accounts, container, dump, override, plan, problems, record
 from haop.adoption.container import OldContainerClient, connect_client
-from haop.adoption.record import Adoption, OldContainer, Record
+from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.operations import render, status, up
 from haop.operations.init import write_project
-from haop.postgres import roles as scram
-from haop.postgres.connection import query
 from haop.project import guard_hold, load, locks
 from haop.project.audit import audited
 from haop.runtimes.compose.preflight import check_settings
+from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
+from haop.upgrade import databases
 
 
 def execute(
@@ -54,7 +55,12 @@ def execute(
         connect_client() as docker,
     ):
         outcome.detail = f"{state.container}, volume {state.taken.volume}"
-        if not state.prepared:
+        is_first = not state.moved
+        if state.dump and is_first:
+            state = _restore(cluster, state, docker, progress, passwords)
+        elif state.dump and not state.done:
+            _require_unchanged(cluster, state, state.dump.checksum, hint="return to it: haop adopt --undo")
+        elif not state.prepared:
             _prepare(cluster, state, docker, progress, passwords)
             state = state.save(folder, prepared=True)
         elif not state.moved:  # an older haop has not created them yet
@@ -63,8 +69,11 @@ def execute(
             with progress.step(f"write {Path(state.override.file).name}"):
                 override.write(state.override, state.taken.volume)
         with defer_signals():  # the application has no database during these steps
-            state = _take_over(cluster, state, docker, progress)
+            state = _take_over(cluster, state, docker, progress, is_first=is_first)
         assessment = up.up(cluster, progress)
+        if state.dump and not state.done:
+            with progress.step("make statistics") as say:
+                outcome.detail = "; ".join([outcome.detail, *databases.analyse(cluster, say)])
         state.save(folder, done=True)
     return assessment
 
@@ -98,7 +107,9 @@ def _prepare(
         check_settings(Containers(spec.name, cluster.secrets.cluster_id), node_image(spec), cluster.settings())
     _create(cluster, progress)
     with progress.step(f"create haop's roles in {old.name}, write a checkpoint"):
-        _set_up_roles(cluster, state, docker, old, passwords)
+        server = docker.query_server(old)
+        known = plan.known_passwords(old, server, passwords)
+        docker.run_script(old, accounts.script(cluster, state.accounts, server, known))
         docker.checkpoint(old)
 
 
@@ -107,29 +118,55 @@ def _create(cluster: Cluster, progress: Progress) -> None:
     cluster.runtime.create(cluster.services(), progress.step)
 
 
-def _set_up_roles(
-    cluster: Cluster, state: Record, docker: OldContainerClient, old: OldContainer, passwords: Sequence[str]
-) -> None:
-    secrets, server = cluster.secrets, docker.query_server(old, query("adoption/adopt"))
+def _restore(
+    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
+) -> Record:
+    """Stop the old container, and fill the volume of db1 from a dump. After any failure the old one runs again."""
+    assert state.dump
+    spec, root, old = cluster.project.spec, cluster.project.root, docker.find(state.container)
+    containers = Containers(spec.name, cluster.secrets.cluster_id)
+    planned = state.dump
+    state = replace(state, id=old.id).save(root)  # Compose may have recreated it since an interruption
+    if state.override:
+        override.remove(state.override)
+    docker.start(old.id, state.restart)  # if haop was killed
+    old, server = docker.await_server(old.id)
     known = plan.known_passwords(old, server, passwords)
-    md5 = [role.name for role in server.roles if role.name in known and not scram.is_verifier(role.verifier or "")]
-    changes = {name: (False, known[name]) for name in md5}
-    changes |= {account.name: (account.made, secrets.values[account.password_key]) for account in state.accounts}
-    docker.set_passwords(old, [(name, made, scram.verifier(text)) for name, (made, text) in changes.items()])
-    roles = {
-        "owner": (cluster.project.spec.owner, secrets.database_password),
-        "replication": (secrets.replication_user, secrets.replication_password),
-        "rewind": (secrets.rewind_user, secrets.rewind_password),
-        "monitor": (secrets.monitor_user, secrets.monitor_password),
-    }
-    docker.create_roles(old, query("roles"), {key: (name, scram.verifier(text)) for key, (name, text) in roles.items()})
+    if reasons := problems.of_server(old, server, len(spec.nodes), known):
+        raise HaopError("; ".join(reason.message for reason in reasons), hint=reasons[0].hint)
+    check_settings(containers, node_image(spec), cluster.settings())
+    docker.create_volume(spec.adopted["db1"])
+    _create(cluster, progress)
+    if state.override:  # only to see that Compose accepts it; until the cluster has the data, the old service must work
+        with defer_signals():
+            override.write(state.override, state.taken.volume)
+            override.remove(state.override)
+    transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=state.taken)
+    try:
+        with progress.step(f"stop {old.name}"):
+            docker.stop(old.id, old_image=True)
+        checksum = transfer.run(accounts.script(cluster, state.accounts, server, known), progress)
+        _require_unchanged(cluster, state, checksum, hint=None)
+    except BaseException:
+        with defer_signals(), progress.step(f"start {old.name} again, with all its data"):
+            docker.start(docker.find(old.name).id, state.restart)
+        raise
+    restored = replace(planned, checksum=checksum, since=SYSTEM_CLOCK.now().isoformat())
+    return replace(state, dump=restored).save(root, prepared=True, moved=True)
 
 
-def _take_over(cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress) -> Record:
+def _require_unchanged(cluster: Cluster, state: Record, checksum: str, hint: str | None) -> None:
+    spec = cluster.project.spec
+    if dump.checksum(Containers(spec.name, cluster.secrets.cluster_id), spec, state.taken) != checksum:
+        raise HaopError(f"{state.container} was started again after its stop, and may have newer data", hint=hint)
+
+
+def _take_over(
+    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, *, is_first: bool
+) -> Record:
     """Stop the old container, and start the first node on its data, with the endpoint in its place."""
     spec, taken, compose_override = cluster.project.spec, state.taken, state.override
-    is_first = not state.moved
-    if is_first:
+    if not state.moved:
         with progress.step(f"stop {state.container}"):
             docker.stop(state.id)
         with progress.step(f"prepare volume {taken.volume}: move data from {taken.before} to {taken.after}"):
@@ -157,8 +194,7 @@ def _resumable(folder: Path, state: Record) -> Iterator[None]:
     try:
         yield
     except HaopError as error:
-        arguments = state.override.service if state.override else f"{state.container} {quote(str(folder))}"
-        resume = f"run it again to resume: haop adopt {arguments}"
+        resume = f"run it again to resume: {state.command(folder)}"
         hint = f"{error.hint}; then {resume}" if error.hint and "haop adopt" not in error.hint else error.hint or resume
         kind = HaopError if isinstance(error, Refused) else type(error)
         raise kind(error.message, hint=resume if hint == "run haop adopt again" else hint) from error

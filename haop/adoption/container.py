@@ -14,30 +14,27 @@ from docker.errors import APIError, NotFound
 from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, run_inside, translate_errors
-from haop.docker.volumes import users
+from haop.docker.volumes import exists, users
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
+from haop.postgres.connection import query
 from haop.system.programs import run
+from haop.system.waiting import wait_until
 
 _SERVICE, _STACK = "com.docker.compose.service", "com.docker.compose.project"
 _FOLDER, _FILES, _ENV_FILES = (f"{_STACK}.{name}" for name in ("working_dir", "config_files", "environment_file"))
 _ONEOFF = "com.docker.compose.oneoff"
-_STOP_SECONDS = 600
+_STOP_SECONDS, _ANSWER_SECONDS = 600, 120.0
 _BACKUP = re.compile(r"backup|pg_dump|pgdump|barman|wal-g|pgbackrest", re.IGNORECASE)  # in an image or a command
 _SHARED_NETWORKS = {"bridge", "host", "none"}
 
 _RUN_SQL, _MOVE, _MOVE_BACK = (
     (Path(__file__).parent / name).read_text(encoding="utf-8") for name in ("ask.sh", "move.sh", "move_back.sh")
 )
-_DISABLE_LOGGING = (
-    "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
-)
 # These override settings of the server, the database or the role that could make a session fail.
 _OPTIONS = {"PGOPTIONS": session.options(session.superuser_settings(15))}
 
-_CREATE_POSTGRES = """
-SELECT 'CREATE ROLE postgres SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'postgres') \\gexec
-"""
+_HBA_RULES = "WITH pg_hba_file_rules AS ({}) SELECT json_build_object("
 
 _START_SECONDS = 600.0  # an image may have to be pulled or built
 
@@ -92,6 +89,7 @@ class OldContainerClient:
             id=found["Id"],
             name=found["Name"].lstrip("/"),
             image=self._image(config["Image"], found["Image"]),
+            image_name=config["Image"],
             service=labels.get(_SERVICE),
             stack=labels.get(_STACK),
             project=_project(labels),
@@ -113,14 +111,14 @@ class OldContainerClient:
             volume_users=self._volume_users(found["Id"], mounts, environment.get("PGDATA", "")),
         )
 
-    def query_server(self, old: OldContainer, query: str) -> OldServer:
+    def query_server(self, old: OldContainer) -> OldServer:
         """Query the container's server.
 
         Raises:
             Refused: the server does not answer.
         """
         try:
-            answer = json.loads(self._sql(old, query, {"PGOPTIONS": "-c search_path=pg_catalog"}))
+            answer = json.loads(self._sql(old, _facts_query(old), {"PGOPTIONS": "-c search_path=pg_catalog"}))
         except HaopError as error:
             hint = "is that the service of the database? haop runs `psql` inside it: check that it can connect there"
             raise Refused(f"{old.name}: {error.message}", hint=hint) from error
@@ -131,40 +129,22 @@ class OldContainerClient:
         free, *links = disk.splitlines()
         return OldServer.from_rows(answer, [PurePosixPath(link).name for link in links], int(free.split()[3]) * 1024)
 
-    def set_passwords(self, old: OldContainer, roles: Sequence[tuple[str, bool, str]]) -> None:
-        """Set passwords of roles in the running server.
+    def await_server(self, reference: str, folder: Path | None = None) -> tuple[OldContainer, OldServer]:
+        """Wait until the server of a container that was just started answers; the arguments are those of `find`."""
 
-        Args:
-            old: the server's container.
-            roles: name, whether to create it as a superuser if missing, SCRAM verifier. Names are quoted here.
-        """
-        lines, variables = [_DISABLE_LOGGING], {}
-        for number, (name, create, verifier) in enumerate(roles):
-            variables[f"HAOP_VERIFIER_{number}"] = verifier
-            quoted = name.replace('"', '""')
-            lines.append(f"\\getenv verifier HAOP_VERIFIER_{number}")
-            if create:
-                lines.append(_CREATE_POSTGRES)
-            rights = "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS" if create else "LOGIN"
-            lines.append(f"ALTER ROLE \"{quoted}\" {rights} PASSWORD :'verifier';")
-        self._sql(old, "\n".join(lines), variables | _OPTIONS)
+        def answering() -> tuple[OldContainer, OldServer] | None:
+            with suppress(HaopError):
+                old = self.find(reference, folder)
+                return old, self.query_server(old)
+            return None
 
-    def create_roles(self, old: OldContainer, query: str, roles: Mapping[str, tuple[str, str]]) -> None:
-        """Create haop's roles in the running server, so that the endpoint can log in as soon as a node runs.
+        name = self.find(reference, folder).name
+        hint = f"see why: docker logs {name}; then run the same command again"
+        return wait_until(answering, deadline=_ANSWER_SECONDS, pause=0.2, waiting_for=f"{name} to answer", hint=hint)
 
-        Args:
-            old: the server's container.
-            query: the text of roles.sql.
-            roles: the name and SCRAM verifier of each role, by purpose.
-        """
-        settings = {"adopted": "on"}
-        for purpose, (name, verifier) in roles.items():
-            settings |= {purpose: name, f"{purpose}_verifier": verifier}
-        lines = ["\\connect postgres", _DISABLE_LOGGING]
-        for key in settings:
-            lines += [f"\\getenv value HAOP_{key.upper()}", f"SELECT FROM set_config('haop.{key}', :'value', false);"]
-        variables = {f"HAOP_{key.upper()}": value for key, value in settings.items()}
-        self._sql(old, "\n".join([*lines, query]), variables | _OPTIONS)
+    def run_script(self, old: OldContainer, script: tuple[str, Mapping[str, str]]) -> None:
+        """Run a script of psql, with its variables, in the running server."""
+        self._sql(old, script[0], {**script[1], **_OPTIONS})
 
     def drop_roles(self, old: OldContainer, own_names: Sequence[str], superuser: str | None) -> None:
         """Drop haop's roles and the superuser that haop created. A role with objects in another database stays."""
@@ -184,6 +164,20 @@ class OldContainerClient:
         with suppress(APIError):
             self._client.remove_volume(name)
 
+    def has_volume(self, name: str) -> bool:
+        """Whether the volume or folder exists."""
+        return exists(self._client, name)
+
+    def remove_container(self, name: str) -> None:
+        """Remove a temporary container, unless it is missing."""
+        with suppress(APIError):
+            self._client.remove_container(name, force=True, v=True)
+
+    def create_volume(self, name: str) -> None:
+        """Create a volume, unless it exists."""
+        with translate_errors(f"create the volume {name}"):
+            self._client.create_volume(name)
+
     def checkpoint(self, old: OldContainer) -> None:
         """Write a checkpoint while clients still work, so that the shutdown checkpoint is short."""
         self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS)  # the second flushes changes made during the first
@@ -194,10 +188,16 @@ class OldContainerClient:
         with translate_errors(f"tag the image of {old.name}"):
             self._client.tag(self._client.inspect_container(old.id)["Image"], repository, tag)
 
-    def stop(self, container: str) -> None:
-        """Stop the container cleanly, if it still exists, and disable its restart policy. Nothing else changes."""
+    def stop(self, container: str, *, old_image: bool = False) -> None:
+        """Stop the container cleanly, if it still exists, and disable its restart policy. Nothing else changes.
+
+        An `old_image` may have the stop signal SIGTERM, at which PostgreSQL waits for all clients to leave.
+        """
         with translate_errors("stop the container"), suppress(NotFound):
             self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
+            with suppress(APIError):  # it has stopped already
+                if old_image:
+                    self._client.kill(container, "SIGINT")
             self._client.stop(container, timeout=_STOP_SECONDS)
 
     def start(self, container: str, restart: str) -> None:
@@ -315,6 +315,20 @@ def connect_client() -> Iterator[OldContainerClient]:
     """Connect to Docker for the duration of the block."""
     with closing(connect()) as client:
         yield OldContainerClient(client)
+
+
+def _facts_query(old: OldContainer) -> str:
+    """adopt.sql, with a substitute for each thing that the server's version lacks."""
+    text, version = query("adoption/adopt"), float(old.version)
+    substitutes = (
+        (15, "datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid)", "true"),
+        (10, "pg_ls_waldir()", "(SELECT 0 AS size) AS wal"),
+        (10, "pg_subscription", "(SELECT ''::text AS subname LIMIT 0) AS subscriptions"),
+        (10, "\nSELECT json_build_object(", f"\n{_HBA_RULES.format(query('adoption/hba_rules'))}"),
+    )
+    for since, missing, substitute in substitutes:
+        text = text.replace(missing, substitute) if version < since else text
+    return text
 
 
 def _names(containers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:

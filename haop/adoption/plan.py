@@ -1,23 +1,29 @@
-"""The plan of `haop adopt`: reads the container, its server and its Compose project. Changes nothing."""
+"""The plan of `haop adopt`: reads the container, its server and its Compose project. Changes nothing.
+
+For a version that is too old for a cluster, it pulls the new image and rehearses the dump.
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import count
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
-from haop.adoption import container, override, problems, record, rules
+from haop.adoption import container, dump, override, problems, record, rules
 from haop.adoption.container import connect_client
-from haop.adoption.record import Adoption, OldContainer, OldServer, Record, Remark, applicable
+from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark, applicable
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
+from haop.docker.volumes import exists
 from haop.errors import CommandFailed, Refused
+from haop.model.config.spec import node_image
 from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
-from haop.postgres.connection import query
-from haop.project import CONFIG, rendering
+from haop.project import CONFIG, load, rendering
 from haop.runtimes.local.processes import port_holder
+from haop.system.progress import NO_PROGRESS, Progress
 
 # A password in a URL, or in a connection string of libpq, JDBC or .NET.
 _EMBEDDED_PASSWORDS = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
@@ -32,10 +38,14 @@ class AdoptOptions:
     nodes: int = 2
     first_port: int | None = None
     database: str | None = None
+    postgres: int | None = None  # the version and the image for a dump
+    image: str | None = None
     passwords: tuple[str, ...] = field(default=(), repr=False)  # of --passfile
 
 
-def plan(reference: str, base: Path, directory: Path | None, options: AdoptOptions) -> tuple[Path, Adoption | Record]:
+def plan(
+    reference: str, base: Path, directory: Path | None, options: AdoptOptions, progress: Progress = NO_PROGRESS
+) -> tuple[Path, Adoption | Record]:
     """The project's folder and the plan, or the record of an adoption that was already started there.
 
     A service of the Compose project in `base` is adopted in place, unless a folder is named.
@@ -44,7 +54,7 @@ def plan(reference: str, base: Path, directory: Path | None, options: AdoptOptio
         Refused: the container cannot be adopted; the message lists every reason.
     """
     if not directory and (existing := _existing_in_place_record(reference, base)):
-        return existing
+        return _resumed(*existing, options)
     with connect_client() as docker:
         old = docker.find(reference, base)
         is_here = old.project is not None and Path(old.project.folder).resolve() == base.resolve()
@@ -57,9 +67,12 @@ def plan(reference: str, base: Path, directory: Path | None, options: AdoptOptio
         name = options.name or (name_from(directory.resolve()) if directory else _name(old))
         folder = (base / (directory or name)).resolve()
         if (folder / CONFIG).exists():
-            return folder, _existing_record(folder, old)
+            return _resumed(folder, _existing_record(folder, old), options)
         _refuse(old, problems.of_container(old))
-        server = docker.query_server(old, query("adoption/adopt"))
+        if not old.needs_dump and (options.image or options.postgres not in {None, int(old.version)}):
+            hint = "adopt it without --postgres and --image; then: haop upgrade"
+            raise Refused(f"{old.name} has PostgreSQL {old.version}, and is adopted with its own image", hint=hint)
+        server = docker.query_server(old)
     check_version()
     config = _config(old) if in_place else {}
     known = known_passwords(old, server, options.passwords)
@@ -79,13 +92,47 @@ def plan(reference: str, base: Path, directory: Path | None, options: AdoptOptio
         in_place=in_place,
         # The next build of the service would take the image's name.
         image=f"haop-adopted-{name}:{old.id[:12]}" if "build" in config else None,
+        dump=_dump_choices(name, old, server, options, progress) if old.needs_dump else None,
     )
     adoption = rules.decide(old, server, choices, database, known)
     if in_place:
         lines = override.plan(old, server, config, folder, name)
         adoption = replace(adoption, override=lines)
     _check_project(folder, adoption)
-    return folder, adoption
+    return folder, _rehearsed(adoption, server, known, progress) if old.needs_dump else adoption
+
+
+def _dump_choices(
+    name: str, old: OldContainer, server: OldServer, options: AdoptOptions, progress: Progress
+) -> rules.DumpChoices:
+    containers = Containers(name, None)
+    target = dump.target(containers, old, options.postgres, options.image, progress)
+    volumes = (f"{name}_adopted{number if number > 1 else ''}" for number in count(1))  # --undo keeps its volume
+    return rules.DumpChoices(
+        postgres=target.postgres,
+        image=target.image,
+        volume=next(volume for volume in volumes if not exists(containers.client, volume)),
+        rejected=dump.rejected_settings(containers, target, server.settings),
+    )
+
+
+def _rehearsed(adoption: Adoption, server: OldServer, known: Mapping[str, str], progress: Progress) -> Adoption:
+    old, spec = adoption.container, adoption.spec
+    containers = Containers(spec.name, None)
+    transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=adoption.taken)
+    seconds, warnings = transfer.rehearse(known.get(old.login, ""), progress)
+    planned = Dump(version=old.version, restart=old.restart, outage_seconds=seconds)
+    return replace(adoption, dump=planned, remarks=(*adoption.remarks, *warnings))
+
+
+def _resumed(folder: Path, found: Record, options: AdoptOptions) -> tuple[Path, Record]:
+    """Refuse another version or image than the adoption began with."""
+    if options.postgres or options.image:
+        spec = load(folder).spec
+        if options.postgres not in {None, spec.postgres} or options.image not in {None, node_image(spec)}:
+            hint = "run it without --postgres and --image; or begin again after: haop adopt --undo"
+            raise Refused(f"the cluster in {folder} has the image {node_image(spec)} already", hint=hint)
+    return folder, found
 
 
 def files(adoption: Adoption) -> dict[str, str]:

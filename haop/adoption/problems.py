@@ -10,12 +10,12 @@ from haop.model.config.spec import POSTGRES_VERSIONS
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
 _SPARE_BYTES = 2**28
+_OLDEST, _SCRAM_SINCE = 9.6, 10
 
 
 def of_container(old: OldContainer) -> list[Remark]:
     """The problems of the container, which can be found without querying the server."""
-    major = old.environment.get("PG_MAJOR", "").split(".")[0]
-    official = major.isdigit() and "PGDATA" in old.environment
+    official = bool(old.version) and "PGDATA" in old.environment
     fatal = applicable(
         (
             old.managed_by_haop,
@@ -30,10 +30,10 @@ def of_container(old: OldContainer) -> list[Remark]:
             "pg_dump it into a container of the official image",
         ),
         (
-            official and int(major) not in POSTGRES_VERSIONS,
+            official and not _OLDEST <= float(old.version) <= POSTGRES_VERSIONS[-1],
             "version",
-            f"it runs PostgreSQL {major}; haop supports {POSTGRES_VERSIONS[0]} to {POSTGRES_VERSIONS[-1]}",
-            "upgrade it first",
+            f"it runs PostgreSQL {old.version}; haop supports {_OLDEST} to {POSTGRES_VERSIONS[-1]}",
+            "pg_dump it into a container of one of these versions",
         ),
     )
     return fatal or applicable(
@@ -87,13 +87,31 @@ def of_server(old: OldContainer, server: OldServer, nodes: int, known: Collectio
             "CREATE DATABASE postgres",
         ),
     )
-    return [*replication, *_of_disk(old, server, nodes), *_of_roles(old, server, known)]
+    copies = nodes if old.needs_dump else nodes - 1
+    return [*replication, *_of_dump(old, server), *_of_disk(old, server, copies), *_of_roles(old, server, known)]
 
 
-def _of_disk(old: OldContainer, server: OldServer, nodes: int) -> list[Remark]:
+def _of_dump(old: OldContainer, server: OldServer) -> list[Remark]:
+    return applicable(
+        (
+            old.needs_dump and bool(server.closed),
+            "closed-database",
+            f"a dump would leave out the databases that allow no connections: {', '.join(server.closed)}",
+            "drop them, or open them: ALTER DATABASE ... ALLOW_CONNECTIONS true",
+        ),
+        (
+            old.needs_dump and server.prepared > 0,
+            "prepared",
+            "it has prepared transactions, which a dump would leave out",
+            "see pg_prepared_xacts; then COMMIT PREPARED or ROLLBACK PREPARED",
+        ),
+    )
+
+
+def _of_disk(old: OldContainer, server: OldServer, copies: int) -> list[Remark]:
     mount = AdoptedVolume.of(old.mounts, server.data, server.major)
     nested = [m.at for m in old.mounts if _below(m.at, server.data) and not m.at.endswith(".conf")]
-    needed = (nodes - 1) * (server.bytes + server.bytes // 10 + _SPARE_BYTES)
+    needed = copies * (server.bytes + server.bytes // 10 + _SPARE_BYTES)
     return applicable(
         (
             mount is None,
@@ -122,7 +140,7 @@ def _of_disk(old: OldContainer, server: OldServer, nodes: int) -> list[Remark]:
         (
             server.free_bytes < needed,
             "disk",
-            f"{nodes - 1} more copies need {_mb(needed)}, but only {_mb(server.free_bytes)} are free",
+            f"{copies} more copies need {_mb(needed)}, but only {_mb(server.free_bytes)} are free",
             "free space on the disk with Docker's volumes",
         ),
     )
@@ -144,7 +162,12 @@ def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> l
             bool(md5),
             "md5",
             f"roles with MD5 passwords, which could not log in to a haop cluster: {', '.join(md5)}",
-            "name their passwords with --passfile; or SET password_encryption = 'scram-sha-256', then \\password ROLE",
+            "name their passwords with --passfile; or "
+            + (
+                "SET password_encryption = 'scram-sha-256', then \\password ROLE"
+                if server.major >= _SCRAM_SINCE
+                else "ALTER ROLE ... NOLOGIN, and set a password after the adoption"
+            ),
         ),
         (
             bool(passwordless),
@@ -163,7 +186,8 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
     taken = AdoptedVolume.of(old.mounts, server.data, server.major)
     alternative = f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR"
     lines = ", ".join(f"line {number} ({text})" for number, text in server.hba_trust_lines)
-    edits = "; ".join(f"{number}s/trust/scram-sha-256/" for number, _ in server.hba_trust_lines)
+    method = "md5" if old.needs_dump else "scram-sha-256"  # md5 accepts both kinds of stored passwords
+    edits = "; ".join(f"{number}s/trust/{method}/" for number, _ in server.hba_trust_lines)
     inside, login = f"docker compose exec {old.service}", shlex.quote(old.login)
     fix = (
         f"set a password, and give it to the application: {inside} psql -U {login} -d postgres -c '\\password'",

@@ -5,11 +5,13 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path, PurePosixPath
+from shlex import quote
 from typing import Any, Self
 
 from haop.errors import Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
+from haop.model.versions import POSTGRES_VERSIONS
 from haop.project import STATE
 from haop.system import state_file
 
@@ -42,6 +44,7 @@ class OldContainer:
     id: str
     name: str
     image: str  # by digest, if it came from a registry
+    image_name: str = ""  # as the user wrote it
     service: str | None  # the Compose service
     stack: str | None  # the Compose project
     project: ComposeProject | None = None
@@ -66,6 +69,17 @@ class OldContainer:
     def login(self) -> str:
         """The superuser that the image created."""
         return self.environment.get("POSTGRES_USER") or "postgres"
+
+    @property
+    def version(self) -> str:
+        """The major version that its image names, such as 9.6 or 17; "" if it names none."""
+        found = self.environment.get("PG_MAJOR", "")
+        return found if re.fullmatch(r"\d+(\.\d+)?", found) else ""
+
+    @property
+    def needs_dump(self) -> bool:
+        """Whether no cluster can run on its data directory."""
+        return float(self.version) < POSTGRES_VERSIONS[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,16 +122,23 @@ class OldServer:
     hba_file: str = ""
     hba_trust_lines: tuple[tuple[int, str], ...] = ()  # pg_hba.conf lines that trust remote clients: number, text
     sources: tuple[str, ...] = ()  # the addresses that pg_hba.conf admits
+    superuser: str = "postgres"  # the role that initdb created
+    locale: tuple[str, ...] = ()  # of the database postgres: encoding, LC_COLLATE, LC_CTYPE
+    closed: tuple[str, ...] = ()  # databases that allow no connections
+    prepared: int = 0  # transactions
+    logical_slots: tuple[str, ...] = ()
+    subscriptions: tuple[str, ...] = ()
     links: tuple[str, ...] = ()  # symbolic links in the data directory
     free_bytes: int = 0  # on the disk for the standbys' volumes
 
     @classmethod
     def from_rows(cls, row: Mapping[str, Any], links: Sequence[str], free_bytes: int) -> Self:
+        lists = ("tablespaces", "slots", "rules", "sources", "locale", "closed", "logical_slots", "subscriptions")
         parts = {
             "databases": tuple(OldDatabase(**database) for database in row["databases"]),
             "roles": tuple(OldRole(**role) for role in row["roles"]),
             "hba_trust_lines": tuple(map(tuple, row["hba_trust_lines"])),
-        } | {name: tuple(row[name]) for name in ("tablespaces", "slots", "rules", "sources")}
+        } | {name: tuple(row[name]) for name in lists}
         return cls(**{**row, **parts}, links=tuple(links), free_bytes=free_bytes)
 
     def role(self, name: str) -> OldRole | None:
@@ -145,12 +166,12 @@ class AdoptedVolume:
         if not inside:
             return None
         nearest = max(inside, key=lambda m: len(m.at))
-        new = layout(major, adopted=True)
+        new, before = layout(major, adopted=True), str(PurePosixPath(data).relative_to(nearest.at))
         return cls(
             volume=nearest.source,
             mount=nearest.at,
-            before=str(PurePosixPath(data).relative_to(nearest.at)),
-            after=str(PurePosixPath(new.data).relative_to(new.mount)),
+            before=before,
+            after=before if major < POSTGRES_VERSIONS[0] else str(PurePosixPath(new.data).relative_to(new.mount)),
         )
 
 
@@ -189,6 +210,17 @@ class Override:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Dump:
+    """An adoption by dump: the old volume is only read, and db1 gets a new one."""
+
+    version: str  # of the old server
+    restart: str  # the old container's restart policy
+    outage_seconds: int  # as rehearsed
+    checksum: str = ""  # of the old data when they were dumped
+    since: str = ""  # ISO 8601: the cluster may have writes since then
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Adoption:
     """The plan of an adoption."""
 
@@ -199,11 +231,12 @@ class Adoption:
     accounts: tuple[Account, ...]
     remarks: tuple[Remark, ...]
     override: Override | None = None  # only for an in-place adoption
+    dump: Dump | None = None
 
     @property
     def undo(self) -> tuple[str, ...]:
         """Commands that start the old container again, while the adopted node is the primary."""
-        if self.override:
+        if self.override or self.dump:
             return ("haop adopt --undo",)
         old, after, before = self.container, self.taken.after, self.taken.before
         conf = f"{after}.adopted.conf"
@@ -233,6 +266,8 @@ class Record:
     accounts: tuple[Account, ...]
     undo: tuple[str, ...]
     override: Override | None = None  # only for an in-place adoption
+    dump: Dump | None = None
+    postgres: int | None = None  # the cluster's first version; older releases did not record it
     prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
     done: bool = False
@@ -249,6 +284,8 @@ class Record:
             accounts=adoption.accounts,
             undo=adoption.undo,
             override=adoption.override,
+            dump=adoption.dump,
+            postgres=adoption.spec.postgres,
         )
 
     @classmethod
@@ -260,6 +297,8 @@ class Record:
             return None
         if override := values.get("override"):
             values["override"] = Override(**{**override, "project": ComposeProject(**override["project"])})
+        if dump := values.get("dump"):
+            values["dump"] = Dump(**dump)
         accounts = tuple(Account(**account) for account in values["accounts"])
         return cls(
             **{**values, "taken": AdoptedVolume(**values["taken"]), "accounts": accounts, "undo": tuple(values["undo"])}
@@ -274,21 +313,27 @@ class Record:
     @property
     def restart(self) -> str:
         """The restart policy that the old container had."""
+        if self.dump:
+            return self.dump.restart
         found = re.search(r"--restart=(\S+)", " ".join(self.undo))
         return found[1] if found else "no"
+
+    def command(self, folder: Path) -> str:
+        """The command that resumes the adoption."""
+        return f"haop adopt {self.override.service if self.override else f'{self.container} {quote(str(folder))}'}"
 
 
 def require_not_interrupted(folder: Path) -> None:
     """Refuse while the cluster does not own the data: other commands' hints would lead to a stale standby.
 
     Raises:
-        Refused: an in-place adoption, or `haop adopt --undo`, was interrupted.
+        Refused: an adoption in place or by dump, or `haop adopt --undo`, was interrupted.
     """
     found = Record.read(folder)
     if found and found.released:
         raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
-    if found and found.override and not found.moved:
-        hint = f"complete it: haop adopt {found.override.service}; or abandon it: haop adopt --undo"
+    if found and (found.override or found.dump) and not found.moved:
+        hint = f"complete it: {found.command(folder)}; or abandon it: haop adopt --undo"
         raise Refused("the adoption was interrupted before the cluster got the data", hint=hint)
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 
 from haop.adoption.record import (
@@ -39,6 +39,16 @@ _UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DumpChoices:
+    """The cluster that a dump is restored into."""
+
+    postgres: int
+    image: str | None  # None: the official one
+    volume: str  # of db1
+    rejected: Sequence[str]  # the settings that this version does not accept
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Choices:
     """The operator's choices, with defaults filled in."""
 
@@ -46,6 +56,7 @@ class Choices:
     ports: tuple[int, ...]  # one for each node
     in_place: bool = False
     image: str | None = None  # a new tag for the old image
+    dump: DumpChoices | None = None
 
 
 def decide(
@@ -64,18 +75,22 @@ def decide(
     assert taken
     known = _valid_in_env(known)
     owner = _owner(old, server, database, known)
+    if dump := choices.dump:
+        accepted = {name: value for name, value in server.settings.items() if name not in dump.rejected}
+        server = replace(server, settings=accepted, checksums=True)
     parameters, dropped = carried_settings(server, nodes=len(choices.ports))
     first, *more = choices.ports
-    nodes = (NodeSpec("db1", first, taken.volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
+    volume = dump.volume if dump else taken.volume
+    nodes = (NodeSpec("db1", first, volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
     spec = ClusterSpec(
         name=choices.name,
-        postgres=server.major,
+        postgres=dump.postgres if dump else server.major,
         nodes=nodes,
         runtime="compose",
         database=database.name,
         owner=owner,
         parameters=parameters,
-        compose=ComposeSpec(image=choices.image or old.image, shm_size="256m"),
+        compose=ComposeSpec(image=dump.image if dump else choices.image or old.image, shm_size="256m"),
         endpoint=_endpoint(old, server) if choices.in_place else ProxySpec(port=0, replica_port=0),
     )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
@@ -93,7 +108,8 @@ def decide(
         remarks=(
             *_access_remarks(server, spec, database, known),
             *(_service_remarks if choices.in_place else _address_remarks)(old, server, spec),
-            *_container_remarks(old, spec),
+            *_container_remarks(old, spec, taken),
+            *(_dump_remarks(old, server, dump, taken) if dump else ()),
             *_data_remarks(server, spec, dropped),
         ),
     )
@@ -287,7 +303,7 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
             "connect it to the new address and check its next dump; or use haop's own backups: [backup] in haop.toml",
         ),
         (
-            bool(old.stack),
+            bool(old.stack) and not old.needs_dump,
             "old-stack",
             f"the Compose project {old.stack} still declares it: `down --volumes` there deletes the volume if unused",
             f"remove {old.service} from that compose.yaml, and mark its volume `external: true`",
@@ -328,9 +344,9 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
     )
 
 
-def _container_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
+def _container_remarks(old: OldContainer, spec: ClusterSpec, taken: AdoptedVolume) -> list[Remark]:
     """Remarks on container settings that the nodes do not get."""
-    other_mounts = [m.at for m in old.mounts if m.source not in spec.adopted.values() and not m.at.startswith(_UNUSED)]
+    other_mounts = [m.at for m in old.mounts if m.source != taken.volume and not m.at.startswith(_UNUSED)]
     return applicable(
         (
             bool(old.limits),
@@ -351,10 +367,46 @@ def _container_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
             "check that it works there: SELECT * FROM pg_stat_archiver",
         ),
         (
-            any(mount.anonymous for mount in old.mounts),
+            any(mount.anonymous for mount in old.mounts) and not old.needs_dump,
             "anonymous-volume",
             "its volume is anonymous: `docker rm -v` or `docker volume prune` deletes it while the cluster is down",
             "do not run these commands",
+        ),
+    )
+
+
+def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken: AdoptedVolume) -> list[Remark]:
+    """Remarks on what a dump and another version change."""
+    return applicable(
+        (
+            True,
+            "new-version",
+            f"applications get PostgreSQL {dump.postgres} instead of {old.version}, and its versions of extensions",
+            "check that they and their drivers support it, and every pg_dump; choose another one with --postgres",
+        ),
+        (
+            True,
+            "old-volume",
+            f"{taken.volume} keeps the data of today: if the old container or service is started, it serves those",
+            "delete that volume when you no longer need the way back",
+        ),
+        (
+            bool(dump.rejected),
+            "settings-removed",
+            f"settings not carried over, because PostgreSQL {dump.postgres} rejects them: {', '.join(dump.rejected)}",
+            "if one has a successor, set that under [postgres.parameters] in haop.toml",
+        ),
+        (
+            bool(server.logical_slots),
+            "slots-lost",
+            f"these logical slots stay behind, with their unread changes: {', '.join(server.logical_slots)}",
+            "create them again in the cluster; their consumers must begin again, with a new copy of the data",
+        ),
+        (
+            bool(server.subscriptions),
+            "subscriptions",
+            f"these subscriptions are disabled afterwards, without their position: {', '.join(server.subscriptions)}",
+            "ALTER SUBSCRIPTION ... ENABLE, then REFRESH PUBLICATION; compare their tables with the publisher's",
         ),
     )
 
@@ -388,7 +440,7 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
             for name in unsafe
         ),
         (
-            spec.logical,
+            spec.logical and spec.postgres == server.major,
             "logical-slots",
             "its logical slots are kept; "
             + (

@@ -1,38 +1,51 @@
-"""`haop adopt --undo`: returns to the single container, with all data written since the adoption."""
+"""`haop adopt --undo`: returns to the single container, with all data written since the adoption.
 
+After an adoption by dump the old volume has the data of that time only; the volume of db1 is kept.
+"""
+
+import re
 import shutil
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 
-from haop.adoption import container, override
+from haop.adoption import container, dump, override
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Record
+from haop.backup.repository import local_time
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
-from haop.postgres.connection import query
 from haop.postgres.roles import READER
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
-from haop.system.waiting import wait_until
+from haop.upgrade import databases
+from haop.upgrade import record as upgrades
 
-_START_SECONDS = 120.0
+_NAMED_TABLES = 5
 
 
 def plan(cluster: Cluster) -> Record:
     """The adoption to undo. Changes nothing.
 
     Raises:
-        Refused: the cluster was not adopted, or its volume, container or Compose project is gone.
+        Refused: the cluster was not adopted, or upgraded since, or its volume, container or Compose project is gone.
     """
     root, spec = cluster.project.root, cluster.project.spec
     if not (state := Record.read(root)):
         raise Refused(f"the cluster in {root} was not made by haop adopt")
-    if spec.adopted.get("db1") != state.taken.volume:
+    if not state.dump:
+        _require_same_version(cluster, state)
+    else:
+        with connect_client() as docker:
+            if not docker.has_volume(state.taken.volume):
+                hint = "create a container on a new volume, and restore a pg_dumpall into it"
+                raise Refused(f"the old volume {state.taken.volume} no longer exists", hint=hint)
+    if not state.dump and spec.adopted.get("db1") != state.taken.volume:
         hint = f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up'
         raise Refused(f"db1 no longer has the adopted volume {state.taken.volume}", hint=hint)
     if state.released and (running := [*cluster.engine.observe().reachable]):
@@ -51,7 +64,42 @@ def plan(cluster: Cluster) -> Record:
     return state
 
 
-def execute(cluster: Cluster, state: Record, progress: Progress) -> Path:
+def _require_same_version(cluster: Cluster, state: Record) -> None:
+    """The old container cannot run on the data of a later version."""
+    project = cluster.project
+    upgraded_from = (
+        int(found[1])
+        for event in project.events()
+        if event.action == "upgrade" and (found := re.match(r"from PostgreSQL (\d+)", event.detail or ""))
+    )
+    adopted, now = state.postgres or next(upgraded_from, project.spec.postgres), project.spec.postgres
+    upgrade = upgrades.read(project)
+    if adopted != now:
+        hint = f"create a container of PostgreSQL {now} on a new volume, and restore a pg_dumpall into it"
+        if upgrade and upgrade.unused.postgres == adopted:
+            hint += "; or first haop upgrade --back, which loses the writes since the upgrade"
+        message = f"{state.container} has PostgreSQL {adopted}, and cannot run on data that were upgraded to {now}"
+        raise Refused(message, hint=hint)
+    if upgrade:
+        message = f"{state.taken.volume} still has data of PostgreSQL {upgrade.unused.postgres}"
+        raise Refused(message, hint="delete them first: haop upgrade --finish")
+
+
+def lost_writes(cluster: Cluster, state: Record) -> str | None:
+    """What the old container will not have; None if it gets all data."""
+    if not (state.dump and state.moved):
+        return None
+    since = f"every write since {local_time(datetime.fromisoformat(state.dump.since))}"
+    if state.released or not cluster.engine.observe().primary:
+        return since
+    if not (tables := databases.written_rows(cluster)):
+        return f"{since}; the primary has counted no changed rows"
+    named = ", ".join(f"{rows} in {table}" for table, rows in tables[:_NAMED_TABLES])
+    more = f", and others in {len(tables) - _NAMED_TABLES} tables" if len(tables) > _NAMED_TABLES else ""
+    return f"{since}; the primary has counted these changed rows: {named}{more}"
+
+
+def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | None = None) -> Path:
     """Return the volume to the old container. The standbys are deleted only after the old server answers.
 
     Returns:
@@ -62,20 +110,18 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> Path:
     """
     root, spec = cluster.project.root, cluster.project.spec
     with audited(cluster.project, "adopt --undo") as outcome, connect_client() as docker:
-        outcome.detail = f"{state.container}, volume {state.taken.volume}"
+        outcome.detail, outcome.loss = f"{state.container}, volume {state.taken.volume}", lost
         if not state.released:
-            if state.moved:
+            if state.moved and (not state.dump or _others_may_be_primary(cluster)):
                 _move_primary_to_adopted_node(cluster, progress)
             down.down(cluster, progress, volumes=False, report=lambda _: None)
             state = state.save(root, released=True)
-        with progress.step(f"move the data back in {state.taken.volume}"):
-            slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
-            try:
-                docker.move_back(node_image(spec), state.taken, slots)
-            except Refused as error:  # the volume is unchanged
-                state.save(root, released=False)
-                again = "haop up, then haop adopt --undo" if state.moved else "complete the adoption, then undo it"
-                raise HaopError(error.message, hint=again) from error
+        if state.dump:
+            for step in dump.STEPS:  # of a haop that was killed
+                docker.remove_container(f"{spec.name}-adopt-{step}")
+        else:
+            with progress.step(f"move the data back in {state.taken.volume}"):
+                _move_back(cluster, state, docker)
         with progress.step(f"start {state.container}"):
             old, server = _start(docker, state)
         if AdoptedVolume.of(old.mounts, server.data, server.major) != state.taken:
@@ -83,20 +129,37 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> Path:
                 f"{old.name} runs, but not on the data in {state.taken.volume}; the standbys are kept",
                 hint=f"mount it at {state.taken.mount} as before, with the same PGDATA; then: haop adopt --undo",
             )
-        with progress.step("drop haop's roles, delete the standbys"):
-            secrets = cluster.secrets
-            created = next((account.name for account in state.accounts if account.made), None)
-            docker.drop_roles(
-                old, (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER), created
-            )
+        with progress.step("delete the standbys" if state.dump else "drop haop's roles, delete the standbys"):
+            if not state.dump:
+                secrets = cluster.secrets
+                created = next((account.name for account in state.accounts if account.made), None)
+                own = (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER)
+                docker.drop_roles(old, own, created)
             if state.override:
                 docker.remove_volume(f"{state.override.project.name}_haop-empty")
             if cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, report=lambda _: None)
+            if state.dump and not state.moved:
+                docker.remove_volume(spec.adopted["db1"])
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
     shutil.rmtree(cluster.project.stack, ignore_errors=True)
     (root / "haop.toml").rename(root / "haop.toml.undone")
     return root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
+
+
+def _others_may_be_primary(cluster: Cluster) -> bool:
+    return any(cluster.may_be_primary(node.name) for node in cluster.project.spec.nodes if node.name != "db1")
+
+
+def _move_back(cluster: Cluster, state: Record, docker: OldContainerClient) -> None:
+    spec = cluster.project.spec
+    slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
+    try:
+        docker.move_back(node_image(spec), state.taken, slots)
+    except Refused as error:  # the volume is unchanged
+        state.save(cluster.project.root, released=False)
+        again = "haop up, then haop adopt --undo" if state.moved else "complete the adoption, then undo it"
+        raise HaopError(error.message, hint=again) from error
 
 
 def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
@@ -112,6 +175,9 @@ def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
 def _start(docker: OldContainerClient, state: Record) -> tuple[OldContainer, OldServer]:
     if compose_override := state.override:
         override.remove(compose_override)
+        if state.dump:
+            with suppress(HaopError):  # unless the endpoint has replaced it; Compose would not restore its policy
+                docker.start(state.id, state.restart)
         files = [file for file in compose_override.project.files if Path(file).exists()]
         try:
             container.start(replace(compose_override.project, files=files), compose_override.service)
@@ -119,21 +185,6 @@ def _start(docker: OldContainerClient, state: Record) -> tuple[OldContainer, Old
             raise HaopError(error.message, hint="remove the cause, then complete it: haop adopt --undo") from error
     else:
         docker.start(state.id, state.restart)
-
-    def answering() -> tuple[OldContainer, OldServer] | None:
-        with suppress(HaopError):
-            old = (
-                docker.find(compose_override.service, Path(compose_override.project.folder))
-                if compose_override
-                else docker.find(state.id)
-            )
-            return old, docker.query_server(old, query("adoption/adopt"))
-        return None
-
-    return wait_until(
-        answering,
-        deadline=_START_SECONDS,
-        pause=0.2,
-        waiting_for=f"{state.container} to answer",
-        hint=f"see why: docker logs {state.container}; then: haop adopt --undo",
-    )
+    if compose_override:
+        return docker.await_server(compose_override.service, Path(compose_override.project.folder))
+    return docker.await_server(state.id)

@@ -150,7 +150,7 @@ def specification(folder: Path, options: InitOptions, runtime: str) -> ClusterSp
         Refused: that PostgreSQL version is not installed, or the hosts cannot form an etcd quorum.
     """
     deployment = DEPLOYMENTS[runtime]
-    major = _newest_image(options.postgres) if deployment.in_containers else _installed_major(options)
+    major = newest_image(options.postgres) if deployment.in_containers else _installed_major(options)
     try:
         hosts = hosts_spec(options) if runtime == HOSTS.runtime else NO_HOSTS
     except SpecError as error:
@@ -311,7 +311,7 @@ def _choose_runtime() -> _RuntimeChoice:
     return _RuntimeChoice("compose", f"Docker {version} is running; to run without containers: --runtime local")
 
 
-def _newest_image(major: int | None) -> int:
+def newest_image(major: int | None) -> int:
     """This major version; else the newest released one, if possible with a local official image."""
     if major:
         return major

@@ -53,7 +53,7 @@ SERVER = OldServer(
     ("change", "code"),
     [
         ({"environment": {}}, "image"),
-        ({"environment": {"PG_MAJOR": "14", "PGDATA": "/x"}}, "version"),
+        ({"environment": {"PG_MAJOR": "9.5", "PGDATA": "/x"}}, "version"),
         ({"managed_by_haop": True}, "ours"),
         ({"running": False}, "stopped"),
         ({"removed_when_stopped": True}, "auto-remove"),
@@ -85,6 +85,14 @@ def test_containers_that_cannot_be_adopted(change: dict[str, Any], code: str) ->
 def test_databases_that_cannot_be_adopted(change: dict[str, Any], code: str) -> None:
     assert of_server(OLD, SERVER, 2) == []
     assert [problem.code for problem in of_server(OLD, replace(SERVER, **change), 2)] == [code]
+
+
+@pytest.mark.parametrize("version", ["9.6", "14"])
+def test_what_a_dump_would_leave_out_is_refused(version: str) -> None:
+    old = replace(OLD, environment={**OLD.environment, "PG_MAJOR": version})
+    server = replace(SERVER, closed=("archive",), prepared=1)
+    assert of_container(old) == of_server(OLD, server, 2) == []
+    assert [problem.code for problem in of_server(old, server, 2)] == ["closed-database", "prepared"]
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
--- The facts that `haop adopt` needs about an existing server, as one JSON object. PostgreSQL 15 and newer; needs a
+-- The facts that `haop adopt` needs about an existing server, as one JSON object. PostgreSQL 9.6 and newer; needs a
 -- superuser. "settings" has the values from files and the command line that differ from the default, as they are after
 -- a restart. "rules" has the lines of pg_hba.conf that the official image does not write itself.
+-- container.py replaces what an older version lacks.
 SELECT json_build_object(
     'major', current_setting('server_version_num')::int / 10000,
     'data', current_setting('data_directory'),
@@ -9,6 +10,13 @@ SELECT json_build_object(
     'checksums', current_setting('data_checksums') = 'on',
     'tls', current_setting('ssl') = 'on',
     'bytes', (SELECT sum(pg_database_size(oid)) FROM pg_database) + (SELECT coalesce(sum(size), 0) FROM pg_ls_waldir()),
+    'superuser', pg_get_userbyid(10),
+    'locale', (SELECT json_build_array(pg_encoding_to_char(encoding), datcollate, datctype)
+        FROM pg_database WHERE datname IN ('postgres', 'template1') ORDER BY datname LIMIT 1),
+    'closed', ARRAY(SELECT datname FROM pg_database WHERE NOT datallowconn AND datname <> 'template0' ORDER BY 1),
+    'prepared', (SELECT count(*) FROM pg_prepared_xacts),
+    'logical_slots', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical' ORDER BY 1),
+    'subscriptions', ARRAY(SELECT subname FROM pg_subscription ORDER BY 1),
     'databases', (SELECT json_agg(json_build_object(
             'name', datname, 'owner', pg_get_userbyid(datdba),
             'collation_matches', datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid))

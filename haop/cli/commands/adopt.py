@@ -13,9 +13,6 @@ if TYPE_CHECKING:
     from haop.adoption.record import Adoption, Record
 
 
-_UNDO = "to undo it, with all data written since: haop adopt --undo"
-
-
 def register(app: typer.Typer) -> None:
     app.command()(adopt)
 
@@ -37,7 +34,13 @@ def adopt(
     passfile: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Passwords that haop cannot find: lines *:*:*:ROLE:PASSWORD.")
     ] = None,
-    undo: Annotated[bool, typer.Option("--undo", help="Give back the single container, with all data.")] = False,
+    postgres: Annotated[
+        int | None, typer.Option(min=1, help="For 14 and older: the cluster's major version; default: as haop init.")
+    ] = None,
+    image: Annotated[
+        str | None, typer.Option(help="For 14 and older: the cluster's image; default: the official one.")
+    ] = None,
+    undo: Annotated[bool, typer.Option("--undo", help="Give back the single container.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
@@ -52,15 +55,20 @@ def adopt(
     run the same command again to continue. If the container cannot be adopted, haop lists every reason and exits with
     code 2.
 
+    PostgreSQL 9.6 to 14 is copied into a newer version, by a dump. haop rehearses that first, also with --dry-run, and
+    says how long the database will be unavailable. The old volume is only read; --undo returns to it, without the
+    writes since. From 15 on, --undo keeps all data.
+
     \b
     Examples:
       haop adopt db --dry-run
       haop adopt db --nodes 3
+      haop adopt db --postgres 17
       haop adopt shop-db-1 ha --yes --json
       haop adopt --undo
     """
     if undo:
-        if directory or name or first_port or database or passfile:
+        if directory or name or first_port or database or passfile or postgres or image:
             raise Refused("--undo takes no folder and no settings", hint="in the project's folder: haop adopt --undo")
         _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
         return
@@ -75,18 +83,28 @@ def adopt(
     become_owner((folder(ctx) / (directory or "")).resolve())
     passwords = planning.read_passfile(passfile) if passfile else ()
     options = planning.AdoptOptions(
-        name=name, nodes=nodes, first_port=first_port, database=database, passwords=passwords
+        name=name,
+        nodes=nodes,
+        first_port=first_port,
+        database=database,
+        postgres=postgres,
+        image=image,
+        passwords=passwords,
     )
-    root, plan = planning.plan(container, folder(ctx), directory, options)
+    root, plan = planning.plan(container, folder(ctx), directory, options, Steps())
     if not as_json:
         for line in _plan_lines(plan) if isinstance(plan, Adoption) else _resume_lines(plan):
             OUT.print(line, soft_wrap=True)
     finished = not isinstance(plan, Adoption) and operation.is_complete(plan)
     if not (dry_run or finished):
         edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
-        question = f"Stop {_name(plan)}{edit} and use its data for db1 of the cluster in {root}?"
+        question = (
+            f"Stop {_name(plan)}{edit} and {'copy' if plan.dump else 'use'} its data for db1 of the cluster in {root}?"
+        )
         if not isinstance(plan, Adoption) and plan.done and plan.override:
             question = f"haop's lines are missing in {plan.override.file}. Write them again?"
+            if plan.dump:
+                warn(f"what was written without them is in {plan.taken.volume}, and not in the cluster", None)
         confirm(question, assume=yes)
         assessment = operation.execute(root, plan, Steps(), passwords)
         for finding in assessment.findings:
@@ -119,24 +137,29 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
     start = f"start {record.container}"
     if record.override:
         start = f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"
+    lost, roles = undo.lost_writes(cluster, record), "" if record.dump else "drop haop's roles, "
     deleted = [
         *(node.name for node in spec.nodes if not node.volume),
         *(name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data),
     ]
     steps = (
         "make db1 the primary, stop the cluster",
-        f"move the data back within {record.taken.volume}",
+        *([] if record.dump else [f"move the data back within {record.taken.volume}"]),
         start,
-        f"once it answers, drop haop's roles, delete the cluster's other volumes: {', '.join(deleted)}"
+        f"once it answers, {roles}delete the cluster's other volumes: {', '.join(deleted)}"
         + ("; no more backups are taken" if "backup" in spec.sidecars else ""),
         f"rename the folder {root.name}",
     )
     if not as_json:
         for line in ("steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1)), ""):
             OUT.print(line, soft_wrap=True)
+        if lost:
+            OUT.print(f"{record.container} will not have {lost}", soft_wrap=True)
+            OUT.print(f"the cluster's data stay in the volume {spec.adopted.get('db1', 'of db1')}\n", soft_wrap=True)
     if not dry_run:
-        confirm(f"Replace the cluster '{spec.name}' by the single container {record.container}?", assume=yes)
-        root = undo.execute(cluster, record, Steps())
+        losing = ", and lose these writes" if lost else ""
+        confirm(f"Replace the cluster '{spec.name}' by the single container {record.container}{losing}?", assume=yes)
+        root = undo.execute(cluster, record, Steps(), lost)
         ERR.print(f"{record.container} runs alone again; the cluster's files are in {root}", soft_wrap=True)
     if as_json:
         print_json(
@@ -145,6 +168,7 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
                 "container": record.container,
                 "folder": str(root),
                 "done": not dry_run,
+                "lost": lost,
             }
         )
 
@@ -155,21 +179,29 @@ def _name(plan: "Adoption | Record") -> str:
 
 def _plan_lines(plan: "Adoption") -> list[str]:
     """The plan as text."""
+    from haop.model.config.spec import node_image
+    from haop.model.text import elapsed_seconds
+
     old, spec, taken, override = plan.container, plan.spec, plan.taken, plan.override
     storage = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
     move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
+    outage, data = "some seconds", f"reuse {storage} for db1 ({move} {taken.after}; nothing is copied)"
+    if plan.dump:
+        outage = f"about {elapsed_seconds(plan.dump.outage_seconds)}, as rehearsed"
+        data = f"restore a dump into the new volume {spec.adopted['db1']}, compare the rows; {storage} is only read"
     accounts = ", ".join(account.name for account in plan.accounts)
     nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
     lines = [
-        f"{old.name}: PostgreSQL {spec.postgres}, image {old.image}, {storage}",
+        f"{old.name}: PostgreSQL {old.version}, image {old.image}, {storage}",
         f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}",
+        *([f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"] if plan.dump else []),
         "",
         "steps:",
         "  1. create images, containers and haop's roles"
         + (f"; set the passwords of .env for: {accounts}" if accounts else ""),
-        f"  2. stop {old.name}: the database is unavailable for some seconds"
+        f"  2. stop {old.name}: the database is unavailable for {outage}"
         + ("" if override else f"; {_restart_policy(old.restart)}the container is kept"),
-        f"  3. reuse {storage} for db1 ({move} {taken.after}; nothing is copied)",
+        f"  3. {data}",
         "  4. start db1"
         + (f"; the service {override.service} becomes an endpoint that leads to it" if override else ""),
         f"  5. clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
@@ -184,7 +216,11 @@ def _plan_lines(plan: "Adoption") -> list[str]:
     if plan.remarks:
         lines += ["", "notes:"]
         lines += [f"  - {r.code}: {r.message}" + (f"\n      {r.hint}" if r.hint else "") for r in plan.remarks]
-    return [*lines, "", _UNDO, ""]
+    return [*lines, "", _way_back(plan), ""]
+
+
+def _way_back(plan: "Adoption | Record") -> str:
+    return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: haop adopt --undo"
 
 
 def _restart_policy(before: str) -> str:
@@ -193,7 +229,7 @@ def _restart_policy(before: str) -> str:
 
 def _resume_lines(plan: "Record") -> list[str]:
     state = "is already adopted" if plan.done else "is partly adopted: an earlier run was interrupted"
-    return [f"{plan.container} {state}", _UNDO, ""]
+    return [f"{plan.container} {state}", _way_back(plan), ""]
 
 
 def _document(root: Path, plan: "Adoption | Record", *, done: bool) -> dict[str, Any]:
@@ -212,6 +248,7 @@ def _document(root: Path, plan: "Adoption | Record", *, done: bool) -> dict[str,
         "override": {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
         if plan.override
         else None,
+        "dump": {"from": plan.dump.version, "outage_seconds": plan.dump.outage_seconds} if plan.dump else None,
     }
     if isinstance(plan, Adoption):
         spec = plan.spec

@@ -1,0 +1,211 @@
+"""A PostgreSQL that is too old for a cluster: its dump is restored into a new volume, with the image of a newer one.
+
+The rehearsal dumps the running server. The final dump is of a server on a copy of the stopped one's files, so no client
+can write meanwhile, and the old volume is only read. The steps are in `templates/adoption/adopt.sh.j2`.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Remark
+from haop.docker.containers import Containers
+from haop.docker.helpers import run_isolated
+from haop.errors import Refused
+from haop.model import settings as session
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
+from haop.operations.init import newest_image
+from haop.postgres.connection import query
+from haop.project import rendering
+from haop.runtimes.compose.preflight import pull_missing
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+from haop.upgrade.jobs import RunningJob, StepFailed, values
+
+STEPS = ("copy", "serve", "checksum", "rehearse", "restore")  # each has a container CLUSTER-adopt-STEP
+
+# What a rehearsal lacks: the stop of the old server, and the start of its copy and of db1.
+_RESTART_SECONDS = 4.0
+_VOLUME, _OLD, _SCRATCH = "/haop-volume", "/haop-old", "/haop-scratch"
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
+# The settings that a dump or its restore may need, besides those of extensions.
+_NEEDED = {"shared_preload_libraries", "max_connections", "max_locks_per_transaction", "max_prepared_transactions",
+    "maintenance_work_mem", "max_stack_depth"}  # fmt: skip
+_REJECTED = """
+while IFS= read -r line; do
+    printf '%s\\n' "$line" >/tmp/one.conf
+    postgres -C port -c config_file=/tmp/one.conf -D / >/dev/null 2>&1 || echo "${line%% *}"
+done </tmp/all.conf
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The version of the new cluster, and its image; None: the official one."""
+
+    postgres: int
+    image: str | None
+
+
+def target(
+    containers: Containers, old: OldContainer, postgres: int | None, image: str | None, progress: Progress
+) -> Target:
+    """The operator's choice; by default that of `haop init`, in the old image's variant. Pulls the image.
+
+    Raises:
+        Refused: the image cannot be pulled, or has another version or an unsupported one.
+    """
+    if postgres and postgres not in POSTGRES_VERSIONS:
+        raise Refused(f"--postgres {postgres}: haop runs PostgreSQL {SUPPORTED}", hint="choose one of these")
+    if not image:
+        postgres = newest_image(postgres)
+        image = f"postgres:{postgres}-alpine" if "alpine" in old.image_name.rpartition(":")[2] else None
+    name = image or f"postgres:{postgres}"
+    pull_missing(containers, name, progress.step)
+    found = dict(entry.partition("=")[::2] for entry in containers.image_environment(name)).get("PG_MAJOR", "")
+    if not found.isdigit() or int(found) not in ([postgres] if postgres else POSTGRES_VERSIONS):
+        has = f"has PostgreSQL {found}" if found else "is not compatible with the official postgres image"
+        raise Refused(f"the image {name} {has}", hint=f"name one of PostgreSQL {postgres or SUPPORTED}: --image")
+    return Target(int(found), image)
+
+
+def rejected_settings(containers: Containers, chosen: Target, settings: Mapping[str, str]) -> list[str]:
+    """The settings whose name or value the new version does not know."""
+    file = PurePosixPath("/tmp/all.conf"), _lines(settings)  # noqa: S108 - in a temporary container
+    _, output = containers.run_once(chosen.image or f"postgres:{chosen.postgres}", ["sh", "-c", _REJECTED], file) or (
+        0,
+        "",
+    )
+    return [name for name in output.split() if name in settings]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Transfer:
+    """The copy of an old server's databases into the volume of db1."""
+
+    containers: Containers
+    spec: ClusterSpec
+    old: OldContainer
+    server: OldServer
+    taken: AdoptedVolume
+
+    def rehearse(self, password: str, progress: Progress) -> tuple[int, list[Remark]]:
+        """Restore a dump of the running server, and delete it. Returns the seconds of the outage, and warnings.
+
+        Raises:
+            Refused: with the errors of the restore.
+        """
+        begun, network = SYSTEM_CLOCK.monotonic(), f"container:{self.old.id}"
+        try:
+            with progress.step(f"rehearse the dump and its restore into PostgreSQL {self.spec.postgres}") as say:
+                with _on_old(self.containers, self.spec, self.old.image, self.taken, "copy") as job:
+                    job.until()
+                lines = self._on_new("rehearse", say, network, {"PGPASSWORD": password, "HAOP_VOLUME": _SCRATCH}, {})
+        except StepFailed as error:
+            hint = "correct that in the old database; or choose another version or image: --postgres, --image"
+            raise Refused(f"the rehearsal failed; {self.old.name} is unchanged: {error.message}", hint=hint) from error
+        warnings = dict.fromkeys(values(lines, "warning"))
+        seconds = round(SYSTEM_CLOCK.monotonic() - begun + _RESTART_SECONDS)
+        return seconds, [Remark(code="dump-warning", message=f"pg_dump says: {each}") for each in warnings]
+
+    def run(self, setup: tuple[str, Mapping[str, str]], progress: Progress) -> str:
+        """Fill the volume of db1 from the stopped server's data. Returns their `checksum`.
+
+        Args:
+            setup: a script of psql for the restored server, and its variables.
+            progress: reports each step.
+
+        Raises:
+            HaopError: a step failed, or the restored databases differ from the old ones.
+        """
+        script, variables = setup
+        paths = layout(self.spec.postgres, adopted=True)
+        environment = {**variables, "HAOP_SETUP": script, "HAOP_VOLUME": _VOLUME}
+        environment["PGDATA"] = _VOLUME + paths.data.removeprefix(paths.mount)
+        with _on_old(
+            self.containers, self.spec, self.old.image, self.taken, "serve", environment=self._environment
+        ) as copy:
+            with progress.step(f"start PostgreSQL {self.old.version} on a copy of {self.taken.volume}"):
+                (found,) = values(copy.until("serving"), "checksum")
+            with progress.step(f"restore its dump into PostgreSQL {self.spec.postgres}, compare the rows") as say:
+                network = f"container:{self.spec.name}-adopt-serve"
+                self._on_new("restore", say, network, environment, {self.spec.adopted["db1"]: _VOLUME})
+        return found
+
+    def _on_new(
+        self, step: str, say: Callable[[str], None], network: str, more: Mapping[str, str], volumes: Mapping[str, str]
+    ) -> list[str]:
+        encoding, collate, ctype = self.server.locale
+        options = (f"--encoding={encoding}", "--locale=C", f"--lc-collate={collate}", f"--lc-ctype={ctype}")
+        output = run_isolated(
+            self.containers,
+            node_image(self.spec),
+            _argv(self.spec, step, *options),
+            lambda line: say(line.removeprefix("haop: ")) if line.startswith("haop: ") else None,
+            environment={**self._environment, **more},
+            folders={},
+            volumes_from=None,
+            capabilities=_CAPABILITIES,
+            purpose=f"adopt-{step}",
+            writable=volumes,
+            network=network,
+        )
+        with closing(output):
+            return RunningJob(output).until()
+
+    @property
+    def _environment(self) -> dict[str, str]:
+        settings = {name: value for name, value in self.spec.parameters.items() if name in _NEEDED or "." in name}
+        return {
+            "HAOP_SETTINGS": _lines(settings),
+            "HAOP_SUPERUSER": self.server.superuser,
+            "HAOP_LOGIN": self.old.login,
+            "HAOP_PORT": str(self.server.port),
+            "HAOP_OPTIONS": session.options(session.superuser_settings(self.spec.postgres)),
+            "HAOP_CONTENTS": query("adoption/contents"),
+            "HAOP_CHECKSUMS": "yes",
+            "HAOP_QUERY": "SELECT",
+        }
+
+
+def checksum(containers: Containers, spec: ClusterSpec, taken: AdoptedVolume) -> str:
+    """A text that changes whenever a server starts on the old data."""
+    with _on_old(containers, spec, node_image(spec), taken, "checksum") as job:
+        return values(job.until(), "checksum")[0]
+
+
+@contextmanager
+def _on_old(
+    containers: Containers,
+    spec: ClusterSpec,
+    image: str,
+    taken: AdoptedVolume,
+    step: str,
+    *,
+    environment: Mapping[str, str] | None = None,
+) -> Iterator[RunningJob]:
+    output = run_isolated(
+        containers,
+        image,
+        _argv(spec, step),
+        lambda _: None,
+        environment={**(environment or {}), "HAOP_VOLUME": _SCRATCH, "HAOP_OLD": f"{_OLD}/{taken.before}"},
+        folders={taken.volume: _OLD},
+        volumes_from=None,
+        capabilities=_CAPABILITIES,
+        purpose=f"adopt-{step}",
+    )
+    with closing(output):
+        yield RunningJob(output)
+
+
+def _argv(spec: ClusterSpec, *arguments: str) -> tuple[str, ...]:
+    return "sh", "-c", rendering.script("adoption/adopt.sh", spec), "adopt.sh", *arguments
+
+
+def _lines(settings: Mapping[str, str]) -> str:
+    escaped = {name: value.replace("\\", "\\\\").replace("'", "''") for name, value in settings.items()}
+    return "".join(f"{name} = '{value}'\n" for name, value in escaped.items() if "\n" not in value)
