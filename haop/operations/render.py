@@ -59,6 +59,21 @@ def edited(project: Project, changes: Rendering) -> tuple[str, ...]:
     return tuple(name for name, text in texts.items() if text is not None and manifest.get(name) != _digest(text))
 
 
+def check(project: Project, files: Mapping[str, str]) -> Rendering:
+    """The changes that `write` would make.
+
+    Raises:
+        Refused: a file was edited by hand.
+    """
+    changes = compare(project, files)
+    for name in edited(project, changes):
+        raise Refused(
+            f"stack/{name} was edited by hand; haop would change:\n{changes.diffs[name]}",
+            hint=f"put your change into haop.toml, then remove stack/{name} and run: haop render",
+        )
+    return changes
+
+
 def refresh(cluster: Cluster) -> Rendering:
     """Write `stack/`, and the files with which Docker Compose can start it without haop.
 
@@ -77,12 +92,7 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
     Raises:
         Refused: a file was edited by hand.
     """
-    changes = compare(project, files)
-    for name in edited(project, changes):
-        raise Refused(
-            f"stack/{name} was edited by hand; haop would change:\n{changes.diffs[name]}",
-            hint=f"put your change into haop.toml, then remove stack/{name} and run: haop render",
-        )
+    changes = check(project, files)
     if changes.stale:
         for folder in sorted(
             {project.stack / parent for name in changes.diffs for parent in PurePosixPath(name).parents}

@@ -15,7 +15,7 @@ from haop.backup.repository import local_time
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import features, planned_stop, stop_features
 from haop.engines.base import Upgradable
-from haop.errors import HaopError, Refused
+from haop.errors import ConnectionFailed, HaopError, NoPrimary, Refused
 from haop.model.server import Role
 from haop.model.service import State
 from haop.operations import render, status, up
@@ -210,9 +210,13 @@ def loss(cluster: Cluster, begun: Record) -> str | None:
     if not begun.started_at:
         return None
     since = f"every write since {local_time(datetime.fromisoformat(begun.started_at))}"
-    if cluster.project.spec.postgres != begun.after.postgres or not cluster.engine.observe().primary:
+    if cluster.project.spec.postgres != begun.after.postgres:
         return since
-    if not (tables := databases.written_rows(cluster)):
+    try:
+        tables = databases.written_rows(cluster)
+    except (NoPrimary, ConnectionFailed):  # that may be the reason to return
+        return since
+    if not tables:
         return f"{since}; the primary has counted no changed rows"
     named = ", ".join(f"{rows} in {table}" for table, rows in tables[:_NAMED_TABLES])
     more = f", and others in {len(tables) - _NAMED_TABLES} tables" if len(tables) > _NAMED_TABLES else ""
@@ -223,7 +227,7 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
     """Start the old version on its data. If the new one has run, its data are kept.
 
     Raises:
-        Refused: the old programs or the old primary are gone.
+        Refused: the old programs, the old primary or its data are gone; or a file of `stack/` was edited.
     """
     old, new = (configuration.cluster_with(project, each) for each in (begun.before, begun.after))
     nodes = [node.name for node in project.spec.nodes]
@@ -235,6 +239,9 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         raise Refused(f"the host of {' and of '.join(silent)} does not answer", hint="start it, then repeat this")
     nodes = [name for name in nodes if name not in silent]
     jobs.get_programs(old, progress)
+    render.check(project, old.stack())
+    if begun.started_at:
+        _require_old_data(old, begun.primary)
     with audited(project, "upgrade --back", node=begun.primary) as outcome:
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
         begun = record.write(project, begun, Phase.RETURNING)
@@ -260,6 +267,15 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
             backups.take_first_backup(old, progress)
             assessment = status.observe(old)
         return Result(old, assessment)
+
+
+def _require_old_data(old: Cluster, node: str) -> None:
+    if "missing" in jobs.run(old, node, "find"):
+        version = old.project.spec.postgres
+        raise Refused(
+            f"{node} no longer has the data of PostgreSQL {version}, in its folder postgres-{version}",
+            hint="backups from before the upgrade: haop backup list; to give up the way back: haop upgrade --finish",
+        )
 
 
 def _stop_nodes(cluster: Cluster, note: Callable[[str, str], None]) -> None:

@@ -9,6 +9,7 @@ from haop.errors import NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
 from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
+from haop.operations import render
 from haop.project import guard_hold, intent
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -74,6 +75,7 @@ def rehearse(old: Cluster, after: Programs, progress: Progress, *, by_dump: bool
         if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
             old.engine.prepare_upgrade(progress)
         jobs.get_programs(new, progress)
+        render.check(new.project, new.stack())
         source = databases.examine(old)
         _require_convertible(old, new, source)
         conversion = Conversion(old=old, new=new, node=node, source=source, by_dump=by_dump)

@@ -32,7 +32,7 @@ follow() {
     flush "$old"
     echo following
     await_file converting
-    until [ "$(control_value "$PGDATA" 'Database cluster state' 2>/dev/null)" = 'shut down' ]; do sleep 0.02; done
+    await_shutdown
     last=$(control_value "$PGDATA" 'Latest checkpoint location')
     tries=0
     until [ "$(sql -c "SELECT pg_last_wal_replay_lsn() > '$last'")" = t ]; do
@@ -43,6 +43,19 @@ follow() {
     stop_server
     rm "$old/standby.signal"
     : >"$old/postgresql.auto.conf"
+}
+
+# A primary streams until its shutdown checkpoint is written. One that was killed writes none.
+await_shutdown() {
+    tries=0 misses=0
+    until [ "$(control_value "$PGDATA" 'Database cluster state' 2>/dev/null)" = 'shut down' ]; do
+        if [ "$((tries += 1))" -ge 50 ]; then  # about once a second
+            tries=0 misses=$((misses + 1))
+            if [ "$(sql -c 'SELECT status FROM pg_stat_wal_receiver')" = streaming ]; then misses=0; fi
+            if [ "$misses" -ge 10 ]; then fail 'the primary has not shut down cleanly, or the clone has lost it'; fi
+        fi
+        sleep 0.02
+    done
 }
 
 # Unlogged tables are not in the WAL. The primary has written them out when it shut down.

@@ -16,12 +16,17 @@ set_aside() {
     echo "include 'FENCED by haop: the cluster runs another version; see docs/upgrades.md'" >>"$aside/data/postgresql.auto.conf"
 }
 
+find_data() {
+    if ! grep -qsx "$major" "$aside/data/PG_VERSION" "$PGDATA/PG_VERSION"; then echo missing; fi
+}
+
 put_back() {
     if [ ! -d "$aside/data" ]; then return; fi
     if [ -e "$PGDATA" ]; then rmdir "$PGDATA" || fail "$PGDATA is not empty"; fi
     sed "/^include 'FENCED by haop/d" "$aside/data/postgresql.auto.conf" >"$aside/settings"
     own "$aside/settings"
     mv "$aside/settings" "$aside/data/postgresql.auto.conf"
+    if [ -d "$aside/data.discarded" ] && [ ! -e "$PGDATA.discarded" ]; then mv "$aside/data.discarded" "$PGDATA.discarded"; fi
     record_identity "$aside/data"
     make_node_data "$aside/data"
     rm -rf "$aside"

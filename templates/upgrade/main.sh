@@ -32,6 +32,7 @@ fi
 case $action in
     begin | prepare | clone | convert | discard) "$action" "$@" ;;
     set-aside) set_aside; flush "$HAOP_VOLUME" ;;
+    find) find_data ;;
     put-back) put_back ;;
     *) fail "unknown command: $action" ;;
 esac
