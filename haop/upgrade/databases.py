@@ -5,9 +5,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 
+import psycopg
+
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, NoPrimary
-from haop.postgres.connection import BoundedConnection, connected, query
+from haop.postgres.connection import BoundedConnection, connected, query, reason
 
 _LONG_SECONDS = 24 * 3600.0  # a statement that takes as long as the data are large
 _UNLOGGED = "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"
@@ -135,14 +137,23 @@ def execute(cluster: Cluster, database: str, *statements: str) -> None:
 
 
 def analyse(cluster: Cluster, say: Callable[[str], None], *, rough: bool = False) -> list[str]:
-    """Make the planner's statistics; rough ones take the same time for any size. Returns warnings."""
+    """Make the planner's statistics. Returns warnings.
+
+    Rough ones take the same time for any size, and replace none that pg_upgrade has carried over.
+    """
     warnings = []
-    for name in names(cluster):
+    for name, link in each_database(cluster):
         say(name)
-        try:
-            execute(cluster, name, *(["SET default_statistics_target = 1"] if rough else []), "ANALYZE")
-        except ConnectionFailed as error:  # as of a function in an index
-            warnings.append(f"ANALYZE failed in the database {name}: {error.message}")
+        link.execute("SET synchronous_commit = local")  # there may be no standby yet
+        if rough:
+            link.execute("SET default_statistics_target = 1")
+        for (table,) in link.execute(query("upgrade/to_analyse"), [rough]).fetchall():
+            try:
+                link.execute(f"ANALYZE (SKIP_LOCKED {rough}) {table}".encode())
+            except psycopg.Error as error:  # as of a function in an index
+                if link.closed:
+                    raise
+                warnings.append(f"ANALYZE failed for the table {table} of the database {name}: {reason(error)}")
     return warnings
 
 
@@ -155,14 +166,14 @@ def update_extensions(cluster: Cluster, *, agreed: bool) -> list[str]:
     ]
     warnings = []
     for database, extension, statement in due:
-        reason = f"as a superuser, in that database: {statement}"
+        why = f"as a superuser, in that database: {statement}"
         try:
             if agreed:
                 execute(cluster, database, statement)
                 continue
         except ConnectionFailed as error:
-            reason = error.message
-        warnings.append(f"the extension {extension} of the database {database} is not updated; {reason}")
+            why = error.message
+        warnings.append(f"the extension {extension} of the database {database} is not updated; {why}")
     return warnings
 
 

@@ -75,8 +75,8 @@ require_same_end() {  # the primary's data directory
 }
 
 keep_settings() {  # those of ALTER SYSTEM, of the image and of init scripts
-    grep -Ev '^(primary_conninfo|primary_slot_name|synchronous_standby_names|haop[.]before_)' "$PGDATA/postgresql.auto.conf" \
-        >"$work/postgresql.auto.conf" || true
+    grep -Ev '^(primary_conninfo|primary_slot_name|synchronous_standby_names|synchronized_standby_slots|haop[.]before_)' \
+        "$PGDATA/postgresql.auto.conf" >"$work/postgresql.auto.conf" || true
     for name in haop-image.conf haop-initial.conf; do
         if [ -f "$PGDATA/$name" ]; then cp "$PGDATA/$name" "$work/"; fi
     done

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from haop.cluster import Cluster
+    from haop.operations.status import Assessment
     from haop.upgrade.major import Result
     from haop.upgrade.record import Programs, Record
     from haop.upgrade.rehearsal import Plan
@@ -120,7 +121,6 @@ def _upgrade(cluster: "Cluster", after: "Programs", *, by_dump: bool, check: boo
 
 
 def _minor(cluster: "Cluster", image: str | None, bindir: str | None, *, check: bool, yes: bool, as_json: bool) -> None:
-    from haop.cli.commands.cluster import show
     from haop.cli.output.console import Steps, warn
     from haop.model.server import version
     from haop.upgrade import configuration, minor
@@ -150,7 +150,7 @@ def _minor(cluster: "Cluster", image: str | None, bindir: str | None, *, check: 
         warn(warning, None)
     _say(f"every node runs PostgreSQL {plan.build}", {**document, "warnings": warnings}, as_json=as_json)
     if not as_json:
-        show(plan.new, assessment, as_json=False)
+        _print_status(plan.new, assessment)
 
 
 def _back(cluster: "Cluster", begun: "Record | None", *, yes: bool, as_json: bool) -> None:
@@ -216,7 +216,6 @@ def _say(text: str, document: "Mapping[str, object]", *, as_json: bool) -> None:
 
 
 def _show(result: "Result", plan: "Plan | None" = None, *, as_json: bool) -> None:
-    from haop.cli.commands.cluster import show
     from haop.cli.output.console import warn
 
     version, seconds = result.cluster.project.spec.postgres, result.outage_seconds
@@ -231,4 +230,12 @@ def _show(result: "Result", plan: "Plan | None" = None, *, as_json: bool) -> Non
     stopped = f"; writes were stopped for {seconds:.1f} s" if seconds else ""
     _say(f"the cluster has PostgreSQL {version}{stopped}", document, as_json=as_json)
     if not as_json:
-        show(result.cluster, result.assessment, as_json=False)
+        _print_status(result.cluster, result.assessment)
+
+
+def _print_status(cluster: "Cluster", assessment: "Assessment") -> None:
+    """The exit code is that of the upgrade, as with --json; not that of the cluster's health."""
+    from haop.cli.output import status
+    from haop.cli.output.console import OUT
+
+    OUT.print(status.status(cluster.project.spec, assessment))

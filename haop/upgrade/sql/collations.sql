@@ -14,7 +14,8 @@ WITH used AS (
     WHERE collprovider <> 'd' AND oid IN (
         SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass
         -- pg_depend lacks the pinned ones, such as "unicode". The attributes of indexes are among these.
-        UNION SELECT attcollation FROM pg_attribute WHERE attrelid >= 16384 AND NOT attisdropped)
+        UNION SELECT attcollation FROM pg_attribute WHERE attrelid >= 16384 AND NOT attisdropped
+        UNION SELECT unnest(partcollation) FROM pg_partitioned_table)
 )
 SELECT id, provider, locale, recorded, actual,
     ARRAY(SELECT format('%s.%I', relnamespace::regnamespace, relname)
