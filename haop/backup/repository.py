@@ -211,7 +211,7 @@ class Repository:
     format: int = FORMAT  # of the script's output
     empty: bool = False  # or still being filled from the offsite store
     receiving: bool = False  # a running cluster writes to it
-    postgres: int | None = None  # the major version; not recorded before format 5
+    postgres: int | None = None  # the major version; not recorded before format 6
     ended: datetime | None = None  # when an upgrade, or the return from one, set it aside
     former: tuple[str, ...] = ()  # the repositories in `former/`
 

@@ -106,7 +106,7 @@ fetch_missing() {
     if [ "$needed" -gt "$free" ]; then refuse "that needs $((needed / 1024)) MiB in $repository, and its disk has $((free / 1024)) MiB"; fi
     rm -rf "$repository/.fetch"
     download "$repository/.fetch" <"$state/missing"
-    # The top of the store has the identifier of the first cluster. A line has its own since format 5.
+    # The top of the store has the identifier of the first cluster. A line has its own since format 6.
     if [ "$prefix" ] && [ -f "$repository/.fetch/system_identifier" ]; then
         mkdir -p "$repository/.fetch/$prefix"
         if [ -f "$repository/.fetch/${prefix}system_identifier" ]; then name=relatives; else name=system_identifier; fi

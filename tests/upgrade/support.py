@@ -17,6 +17,8 @@ from haop.upgrade import configuration
 from haop.upgrade.record import Programs
 from tests import support
 from tests.conftest import require_bindir, require_image
+from tests.releases import golden
+from tests.releases.tour import keys
 
 # Runs haop, which is killed or fails in the middle of the first step that begins with a title.
 _INTERRUPTING = """
@@ -182,3 +184,10 @@ def haop(cluster, *arguments, code=0, interrupt=()):
 def upgrade(cluster, *arguments):
     """The document of a `haop upgrade` that succeeds."""
     return json.loads(haop(cluster, "upgrade", *arguments, "--yes", "--json").stdout)
+
+
+def assert_public_keys(command, document):
+    """The tour of tests/releases has only one version of PostgreSQL."""
+    promised = {line for line in golden.read("json-upgrade") if line.startswith(f"{command}: ")}
+    assert promised
+    assert promised <= {f"{command}: {key}" for key in keys(document)}

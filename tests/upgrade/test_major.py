@@ -7,7 +7,18 @@ from tests import support
 from tests.conftest import only_compose, only_local
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.pooler.support import pooler_table
-from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, sql, to, upgrade, writing
+from tests.upgrade.support import (
+    assert_contents,
+    assert_public_keys,
+    current,
+    fill,
+    haop,
+    old_cluster,
+    sql,
+    to,
+    upgrade,
+    writing,
+)
 
 # The minor releases of the other pairs that can be installed fail in pg_upgrade, or one of the two has no TLS.
 STEPS = [
@@ -44,7 +55,7 @@ def test_upgrade_after_a_switchover_and_back(runtime):
         fill(cluster, tables=3)
         before = (cluster.project.root / "haop.toml").read_text()
         with writing(cluster, host="127.0.0.1", port=cluster.project.spec.sidecars["endpoint"].port) as ledger:
-            upgrade(cluster, "--to", "17")
+            assert_public_keys("upgrade --to", upgrade(cluster, "--to", "17"))
             ledger.await_write()
         assert not ledger.refused, "clients of the endpoint wait"
         ledger.assert_whole(cluster)

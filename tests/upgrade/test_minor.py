@@ -15,7 +15,7 @@ from haop.upgrade import configuration
 from haop.upgrade.record import Programs
 from tests import support
 from tests.conftest import require_bindir, require_image
-from tests.upgrade.support import current, haop, old_cluster, sql, upgrade, writing
+from tests.upgrade.support import assert_public_keys, current, haop, old_cluster, sql, upgrade, writing
 
 # The same PostgreSQL, whose C library has another version and sorts en_US by code points.
 _OTHER_ORDER = r"""FROM postgres:15
@@ -185,7 +185,9 @@ def test_other_programs_on_processes():
             source = subprocess.check_output((bindir / "pg_config", option), text=True).strip()
             (link := folder / source.lstrip("/")).parent.mkdir(parents=True, exist_ok=True)
             link.symlink_to(source)
-        assert upgrade(cluster, "--to", "15", "--bindir", str(copy), "--check")["plan"]["restart"] == ["db1", "db2"]
+        checked = upgrade(cluster, "--to", "15", "--bindir", str(copy), "--check")
+        assert checked["plan"]["restart"] == ["db1", "db2"]
+        assert_public_keys("upgrade", checked)
         assert starts(cluster) == before
 
         haop(cluster, "upgrade", "--bindir", str(copy), "--yes", code=1, interrupt=("fail", "restart db2"))
