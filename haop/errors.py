@@ -35,6 +35,14 @@ class Refused(HaopError):
     exit_code = 2
 
 
+class OtherVersion(Refused):
+    """An image or a folder has another major version of PostgreSQL than is wanted."""
+
+    def __init__(self, message: str, *, hint: str, found: int) -> None:
+        super().__init__(message, hint=hint)
+        self.found = found
+
+
 class BadConfiguration(Refused):
     """A file of the project has an invalid value."""
 

@@ -118,6 +118,14 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             + ", ".join(f"{node.name} {version(node.server.version_num)}" for node in nodes),
             hint="install the same minor version for every node, then restart them: haop upgrade",
         )
+    elif versions and (major := min(versions) // 10000) != spec.postgres:
+        way = f"; then, to change the version: haop upgrade --to {spec.postgres}" if major < spec.postgres else ""
+        yield Finding(
+            code="versions-differ",
+            severity=Severity.INFO,
+            message=f"the nodes run PostgreSQL {major}; haop.toml says postgres = {spec.postgres}",
+            hint=f"set postgres = {major} in haop.toml{way}",
+        )
     if len({node.server.system_identifier for node in nodes}) > 1:
         yield Finding(
             code="foreign-node",

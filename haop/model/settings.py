@@ -22,6 +22,7 @@ HOT_STANDBY_LIMITS = frozenset(
 )
 
 SUPERUSER = "postgres"
+NEWER = frozenset({"transaction_timeout", "event_triggers"})  # session settings that 15 and 16 do not have
 
 # Every role may set these, in every supported version.
 _COMMON: Mapping[str, str] = {

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.errors import CommandFailed, Refused
+from haop.errors import CommandFailed, OtherVersion, Refused
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.system.privileges import RunAs
 from haop.system.programs import run
@@ -74,8 +74,9 @@ def installation(major: int, bindir: str | None = None, run_as: RunAs | None = N
             return found
         others.append(found.major)
     installed = f"; installed: {', '.join(map(str, sorted(set(others))))}" if others else ""
-    hint = f"install it (Debian: apt-get install postgresql-N; {INSTALL_WHEEL}), or set HAOP_PG_BINDIR"
-    raise Refused(f"PostgreSQL {major} is not installed on this machine{installed}", hint=hint)
+    hint = f"install it (Debian: apt-get install postgresql-{major}; {INSTALL_WHEEL}), or set HAOP_PG_BINDIR"
+    message = f"PostgreSQL {major} is not installed on this machine{installed}"
+    raise OtherVersion(message, hint=hint, found=others[0]) if bindir else Refused(message, hint=hint)
 
 
 def has_tls(found: Installation) -> bool:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, LiteralString, TypeVar
 
@@ -30,6 +30,7 @@ ADMIN_SHUTDOWN, DISK_FULL = "57P01", "53100"
 REJECTED = "the server rejects the password in .env"
 # The prefix of psycopg and libpq before the server's message.
 _PREFIX = re.compile(r"^connection failed: (connection to server at .*? failed: )?")
+_UNKNOWN_SETTING = re.compile(r'FATAL: +unrecognized configuration parameter "(\w+)"')
 
 T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
@@ -101,7 +102,7 @@ def reason(error: psycopg.Error, code: str | None = None) -> str:
     if code == FULL:
         return "all connections are in use"
     for part, meaning in known.items():
-        if part in text:
+        if part in text.replace("_timeout", ""):  # the name of a setting
             return meaning
     first = _PREFIX.sub("", (text.splitlines() or [type(error).__name__])[0].strip())
     # The message of a short write does not mention the full disk.
@@ -169,17 +170,25 @@ def open_connection(
         psycopg.Error: the driver's error.
     """
     endpoints, started = endpoint if isinstance(endpoint, tuple) else (endpoint,), time.monotonic()
-    connection = BoundedConnection.connect(
+    connect = partial(
+        BoundedConnection.connect,
         host=",".join(e.host for e in endpoints),
         port=",".join(str(e.port) for e in endpoints),
         connect_timeout=CONNECT_SECONDS,
         application_name=name,
         autocommit=True,
         gssencmode="disable",
-        options=settings.options(login.session),
         **login.parameters(),
         **parameters,
     )
+    try:
+        connection = connect(options=settings.options(login.session))
+    except psycopg.OperationalError as error:
+        if not ((unknown := _UNKNOWN_SETTING.match(_PREFIX.sub("", str(error)))) and unknown[1] in settings.NEWER):
+            raise
+        # The server is older than haop.toml says.
+        known = {name: value for name, value in login.session.items() if name not in settings.NEWER}
+        connection = connect(options=settings.options(known))
     details = (connection.info.host, connection.info.port, login.user, time.monotonic() - started)
     _LOG.debug("connected to %s:%s as %s  %.3f s", *details)
     connection.answer_seconds = answer_seconds

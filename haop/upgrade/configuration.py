@@ -1,6 +1,7 @@
 """The keys of `haop.toml` that choose the programs. An upgrade changes their values, and no other byte."""
 
 import json
+import os
 import re
 import stat
 import tomllib
@@ -30,15 +31,15 @@ def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | Non
     Raises:
         Refused: the version is not newer or not supported, or haop cannot tell its image.
     """
-    if version not in POSTGRES_VERSIONS:
-        raise Refused(f"this haop does not know PostgreSQL {version}", hint=f"it runs {SUPPORTED}")
     if version < spec.postgres:
         hint = "to undo an upgrade: haop upgrade --back; otherwise copy the data with pg_dump"
         raise Refused(f"the cluster has PostgreSQL {spec.postgres}, which is newer than {version}", hint=hint)
+    if version not in POSTGRES_VERSIONS:
+        raise Refused(f"this haop does not know PostgreSQL {version}", hint=f"it runs {SUPPORTED}")
     if not spec.deployment.in_containers:
         if image:
             raise Refused("--image: these nodes are processes", hint="name the folder of the new programs: --bindir")
-        return Programs(version, None, str(Path(bindir).expanduser().absolute()) if bindir else None)
+        return Programs(version, None, _programs_folder(bindir, version) if bindir else None)
     if bindir:
         raise Refused("--bindir: these nodes are containers", hint="name the new image: --image")
     if image or not spec.compose.image:
@@ -47,6 +48,14 @@ def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | Non
         return Programs(version, f"{official['name']}{version}{official['variant'] or ''}", spec.local.bindir)
     hint = f"name its successor, with the same extensions: haop upgrade --to {version} --image IMAGE"
     raise Refused(f"the nodes run the image {spec.compose.image}", hint=hint)
+
+
+def _programs_folder(text: str, version: int) -> str:
+    folder = Path(os.path.expanduser(text)).absolute()  # noqa: PTH111 - never raises
+    if not os.access(folder / "postgres", os.F_OK):
+        hint = f"name the folder that has it, such as /usr/lib/postgresql/{version}/bin"
+        raise Refused(f"--bindir: there is no program postgres in {folder}", hint=hint)
+    return str(folder)
 
 
 def cluster_with(project: Project, programs: Programs) -> Cluster:

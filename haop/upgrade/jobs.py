@@ -5,7 +5,8 @@ from contextlib import closing, contextmanager
 
 from haop.cluster import Cluster
 from haop.engines.base import Upgradable
-from haop.errors import HaopError
+from haop.errors import HaopError, OtherVersion, Refused
+from haop.model.config.spec import node_image
 from haop.model.service import Job
 from haop.model.text import one_line, shortened
 from haop.project import rendering
@@ -57,9 +58,17 @@ def get_programs(cluster: Cluster, progress: Progress) -> None:
     Raises:
         Refused: they are missing, or reject the settings.
     """
-    if isinstance(cluster.engine, Upgradable):
-        cluster.engine.prepare_upgrade(progress)
-    cluster.runtime.check_programs(cluster.settings(), progress.step)
+    try:
+        if isinstance(cluster.engine, Upgradable):
+            cluster.engine.prepare_upgrade(progress)
+        cluster.runtime.check_programs(cluster.settings(), progress.step)
+    except OtherVersion as error:  # its words are about haop.toml, which does not name these programs yet
+        spec = cluster.project.spec
+        name = f"the image {node_image(spec)}" if cluster.deployment.in_containers else spec.local.bindir
+        raise Refused(
+            f"{name} has PostgreSQL {error.found}, not {spec.postgres}",
+            hint=f"name programs of PostgreSQL {spec.postgres}; or, if you want that version: --to {error.found}",
+        ) from error
 
 
 @contextmanager

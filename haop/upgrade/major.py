@@ -202,6 +202,8 @@ def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
             warnings += databases.analyse(new, say)
         backups.take_first_backup(new, progress)
     record.write(new.project, begun, Phase.DONE)
+    if pending := new.engine.pending():
+        warnings.append(f"a restart is left for {', '.join(sorted(pending.waiting))}; when it suits you: haop up --yes")
     return Result(new, status.observe(new), warnings)
 
 

@@ -15,7 +15,7 @@ from haop.postgres.connection import connected
 from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.progress import Progress
-from haop.upgrade import collations, configuration, databases, images, record
+from haop.upgrade import collations, configuration, databases, images, jobs, record
 from haop.upgrade.conversion import Conversion
 from haop.upgrade.databases import Collation, Offer
 from haop.upgrade.jobs import StepFailed
@@ -182,7 +182,7 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
 
 def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer:
     """Ask an empty, temporary cluster of the new programs. Refuses those that lack something."""
-    new.runtime.check_programs(new.settings(), progress.step)
+    jobs.get_programs(new, progress)
     if old.runtime.tls != new.runtime.tls:
         which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
         raise Refused(f"the new programs have {which}", hint="name a build like the old one: --bindir")

@@ -86,7 +86,13 @@ def rehearse(old: Cluster, after: Programs, progress: Progress, *, by_dump: bool
                 _require_same_contents(conversion, offer)
             clone_seconds, convert_seconds = _timed(conversion, progress)
         except StepFailed as error:
-            hint = "correct that, then repeat it" if by_dump else f"correct that; or try: {_by_dump(after.postgres)}"
+            # A minor release may store something that only later minor releases of the next versions can restore.
+            fix = (
+                f"use the newest minor release of PostgreSQL {after.postgres}"
+                if "pg_restore: error" in error.message
+                else "correct that"
+            )
+            hint = f"{fix}, then repeat it" if by_dump else f"{fix}; or try: {_by_dump(after.postgres)}"
             raise Refused(f"the rehearsal failed; the cluster is unchanged: {error.message}", hint=hint) from error
         finally:
             conversion.discard()

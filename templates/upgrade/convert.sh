@@ -30,11 +30,12 @@ by_link() {
         return
     fi
     {
-        sed -E '1,/(fatal|\*failure\*)$/d; /^(Consult the last|the probable cause|Failure, exiting|child process|\*failure)/d' \
-            "$private/output"
+        # What follows the last step that has passed, without references to files that are deleted.
+        awk '/(^| )ok *$/ { count = 0; next } { line[count++] = $0 } END { for (n = 0; n < count; n++) print line[n] }' "$private/output" |
+            grep -v -E -e '^(Consult the last|the probable cause|Failure, exiting|child process|\*failure|-*$)' -e 'in the file:|pg_upgrade_output' || true
         find "$new/pg_upgrade_output.d" -name '*.txt' -exec head -n 8 {} \;
         find "$new/pg_upgrade_output.d" -name 'pg_upgrade_dump_*.log' -exec grep -h -e 'pg_restore: error' -e 'pg_dump: error' {} + |
-            grep -v 'terminating connection' | head -n 3
+            grep -v -e 'terminating connection' -e 'connection to server' -e 'server closed' | head -n 3
     } >"$private/why" 2>/dev/null || true
     if ! grep -q . "$private/why"; then tail -n 5 "$private/output" >"$private/why"; fi
     fail 'pg_upgrade fails' "$private/why"
@@ -42,7 +43,16 @@ by_link() {
 
 without_superuser() {  # copies a dump, without the creation of the role that initdb has created
     statement="CREATE ROLE \"$(printf '%s' "$HAOP_SUPERUSER" | sed 's/"/""/g')\";"
-    while IFS= read -r line && [ "$line" != "$statement" ]; do printf '%s\n' "$line"; done
+    while IFS= read -r line; do
+        case $line in
+            "$statement") continue ;;
+            GRANT*' INHERIT '*) ;;
+            # From 16 on, the grantor of a role needs its ADMIN OPTION, even a superuser. pg_upgrade omits it, too.
+            GRANT*' GRANTED BY '*';') line="${line% GRANTED BY *};" ;;
+        esac
+        printf '%s\n' "$line"
+        case $line in '\connect '*) break ;; esac  # the end of the roles
+    done
     cat
 }
 

@@ -43,7 +43,8 @@ def test_missing_image(shop):
 
 
 def test_image_of_another_version(shop):
-    assert "has PostgreSQL 17" in refusal(shop, "--image", "postgres:17")
+    assert "has PostgreSQL 17, not 18" in refusal(shop, "--image", "postgres:17")
+    assert "has no PostgreSQL" in refusal(shop, "--image", "debian:bookworm-slim")
 
 
 def test_missing_extension(shop):
@@ -69,9 +70,17 @@ def test_collation_of_another_c_library(shop):
 
 def test_type_that_pg_upgrade_rejects_is_named_and_a_dump_can_carry_it(shop):
     sql(shop, "CREATE TABLE public.handlers (handler regproc)")
-    assert "public.handlers.handler" in refusal(shop)
+    said = refusal(shop)
+    assert "public.handlers.handler" in said
+    assert "reg* data types" in said
     assert "passed" in haop(shop, "upgrade", "--to", "18", "--by-dump", "--check").stdout
     sql(shop, "DROP TABLE public.handlers")
+
+
+def test_dump_carries_a_membership_that_another_superuser_has_granted(shop):
+    sql(shop, "CREATE ROLE boss SUPERUSER; CREATE ROLE team; SET ROLE boss; GRANT team TO shop")
+    assert "passed" in haop(shop, "upgrade", "--to", "17", "--by-dump", "--check").stdout
+    sql(shop, "DROP ROLE team, boss")
 
 
 def test_prepared_transaction_that_a_dump_would_lose(shop):
@@ -85,6 +94,7 @@ def test_changed_version_in_haop_toml_names_the_command(shop):
     before = config.read_text()
     config.write_text(before.replace("postgres = 15", "postgres = 17").replace('"postgres:15"', '"postgres:17"'))
     try:
+        assert "haop upgrade --to 17" in " ".join(haop(shop, "status").stdout.split())
         for command in (("up", "--yes"), ("upgrade", "--to", "17")):
             assert "haop upgrade --to 17" in " ".join(haop(shop, *command, code=2).stderr.split())
     finally:

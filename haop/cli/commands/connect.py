@@ -140,7 +140,7 @@ def psql(
     elif superuser or username == SUPERUSER:
         code = _psql_as_superuser(run)
     else:
-        code = _psql_as_owner(run, user)
+        code = _psql_as_role(run, f"haop psql connects as {user}; {_rights_hint(cluster, user, default_database)}")
     if code:
         raise typer.Exit(1)
 
@@ -279,10 +279,23 @@ def _psql_as_superuser(run: "Callable[..., int]") -> int:
     return code
 
 
-def _psql_as_owner(run: "Callable[..., int]", owner: str) -> int:
+def _rights_hint(cluster: "Cluster", role: str, database: str) -> str:
+    """What to do if the server refuses that role something."""
+    from haop.model.config.sections import PSQL_SETTING
+
+    spec = cluster.project.spec
+    if role == spec.owner:
+        return f"if permission is denied, add --superuser, or for existing scripts set {PSQL_SETTING}"
+    if role not in spec.roles:
+        return f"haop has only the passwords of {', '.join((spec.owner, *spec.roles))}"
+    if role not in cluster.accounts.known_passwords:
+        return f"write {spec.password_key(role)} into .env, then: haop up"
+    return f'it has only the rights that you grant, such as: GRANT CONNECT ON DATABASE "{database}" TO "{role}"'
+
+
+def _psql_as_role(run: "Callable[..., int]", hint: str) -> int:
     """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors exits with 0."""
     from haop.cli.output.console import ERR
-    from haop.model.config.sections import PSQL_SETTING
 
     if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
         code = run(superuser=False)
@@ -292,11 +305,7 @@ def _psql_as_owner(run: "Callable[..., int]", owner: str) -> int:
             code = run(superuser=False)
         may_lack_rights = denied.is_set()
     if may_lack_rights:
-        ERR.print(
-            f"hint:  haop psql connects as {owner}; if permission is denied, add --superuser, or for existing scripts "
-            f"set {PSQL_SETTING}",
-            soft_wrap=True,
-        )
+        ERR.print(f"hint:  {hint}", markup=False, soft_wrap=True)
     return code
 
 

@@ -24,9 +24,15 @@ def register(app: typer.Typer) -> None:
     app.command()(upgrade)
 
 
+def _major(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) <= len("99")) or not int(text):
+        raise typer.BadParameter("expected a major version, such as 18; for a minor one, omit --to")
+    return int(text)
+
+
 def upgrade(
     ctx: typer.Context,
-    to: Annotated[int | None, typer.Option(metavar="VERSION", help="The new major version.")] = None,
+    to: Annotated[int | None, typer.Option(metavar="VERSION", parser=_major, help="The new major version.")] = None,
     check: Annotated[bool, typer.Option("--check", help="Only rehearse, and print the plan.")] = False,
     by_dump: Annotated[bool, typer.Option("--by-dump", help="Use pg_dumpall where pg_upgrade cannot do it.")] = False,
     image: Annotated[str | None, typer.Option(help="The new image, if it is not the official one.")] = None,
@@ -56,7 +62,10 @@ def upgrade(
     """
     from haop.upgrade import configuration, record
 
-    if (back or finish) and (to or check or by_dump or image or bindir or (back and finish)):
+    if back and finish:
+        hint = "to keep the new version: haop upgrade --finish; to return to the old one: haop upgrade --back"
+        raise Refused("--back and --finish exclude each other", hint=hint)
+    if (back or finish) and (to or check or by_dump or image or bindir):
         hint = "haop upgrade --back" if back else "haop upgrade --finish"
         raise Refused("--back and --finish take no other options than --yes and --json", hint=hint)
     cluster = open_cluster(ctx, changing="upgrade")
@@ -76,7 +85,22 @@ def upgrade(
     elif settled := _settle(cluster, begun, to, check=check, as_json=as_json):
         is_repeated = begun and not begun.is_settled and not (image or bindir)
         after = begun.after if begun and is_repeated else configuration.target(settled.project.spec, to, image, bindir)
-        _upgrade(settled, after, by_dump=by_dump, check=check, yes=yes, as_json=as_json)
+        try:
+            _upgrade(settled, after, by_dump=by_dump, check=check, yes=yes, as_json=as_json)
+        except KeyboardInterrupt:
+            _say_which_version_runs(settled)
+            raise
+
+
+def _say_which_version_runs(before: "Cluster") -> None:
+    from haop.project import load
+    from haop.upgrade import record
+
+    project = load(before.project.root)
+    if (begun := record.read(project)) and not begun.is_settled:
+        typer.echo(f"{begun.summary} is not complete; {begun.remedy}", err=True)
+    else:
+        typer.echo(f"the cluster has PostgreSQL {project.spec.postgres}, and all writes", err=True)
 
 
 def _settle(cluster: "Cluster", begun: "Record | None", to: int, *, check: bool, as_json: bool) -> "Cluster | None":
@@ -96,8 +120,8 @@ def _settle(cluster: "Cluster", begun: "Record | None", to: int, *, check: bool,
         cluster.runtime.check(cluster.settings())  # names the steps, if haop.toml was changed by hand
         _say(f"the cluster has PostgreSQL {to} already", {"postgres": to}, as_json=as_json)
         return None
-    if begun and to > cluster.project.spec.postgres:
-        hint = "delete them first: haop upgrade --finish"
+    if begun and to > cluster.project.spec.postgres and not check:
+        hint = f"first delete them, {_lost_at_finish(begun)}: haop upgrade --finish"
         raise Refused(f"the data of PostgreSQL {begun.unused.postgres} are kept from the last upgrade", hint=hint)
     return cluster
 
@@ -177,11 +201,16 @@ def _finish(cluster: "Cluster", begun: "Record | None", *, yes: bool, as_json: b
 
     if begun and not begun.is_settled:
         raise Refused(f"{begun.summary} was interrupted", hint=begun.remedy)
+    done = "no data of another version are kept"
     if begun:
-        what = "with the writes that only they have" if begun.has_returned else "and with them the way back"
-        confirm(f"Delete the data of PostgreSQL {begun.unused.postgres}, {what}?", assume=yes)
+        confirm(f"Delete the data of PostgreSQL {begun.unused.postgres}, {_lost_at_finish(begun)}?", assume=yes)
         major.finish(cluster, begun, Steps())
-    _say("no data of another version are kept", {"postgres": cluster.project.spec.postgres}, as_json=as_json)
+        done = f"the data of PostgreSQL {begun.unused.postgres} are deleted"
+    _say(done, {"postgres": cluster.project.spec.postgres}, as_json=as_json)
+
+
+def _lost_at_finish(begun: "Record") -> str:
+    return "with the writes that only they have" if begun.has_returned else "and with them the way back"
 
 
 def _print_plan(lines: "Iterable[str]") -> None:

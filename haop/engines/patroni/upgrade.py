@@ -15,10 +15,12 @@ from haop.model.config.hosts import WATCHER
 from haop.model.server import Role
 from haop.model.service import State
 from haop.project import CONFIG
+from haop.system import state_file
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.waiting import wait_until
 
 _KEY = "upgrade"
+_MARKER = "upgrade-begun"  # in `.haop`: this folder has written the key, wherever it is by now
 
 
 def prepare(nodes: PatroniNodes, progress: Progress) -> None:
@@ -34,6 +36,7 @@ def begin(nodes: PatroniNodes, progress: Progress) -> None:
         voters = {name: service for name, service in nodes.services().items() if name in nodes.spec.voters}
         nodes.runtime.create(voters, progress.step)
         etcd_quorum.start(nodes, voters, progress)
+    state_file.replace(nodes.project.state / _MARKER, b"")
     _write(nodes, None)
     for name in (f"{WATCHER}{host}" for host in nodes.spec.watched_hosts):
         if nodes.runtime.state(name).state is State.RUNNING:
@@ -67,6 +70,7 @@ def end(nodes: PatroniNodes) -> None:
     """Admit the other operators again, if this folder has excluded them. The cluster has a primary."""
     if (found := client.read(nodes.voters(), nodes.project.tls, nodes.key(_KEY))) and not found["postgres"]:
         _write(nodes, nodes.spec.postgres)
+        (nodes.project.state / _MARKER).unlink(missing_ok=True)
 
 
 def require_current(nodes: PatroniNodes) -> None:
@@ -79,7 +83,7 @@ def require_current(nodes: PatroniNodes) -> None:
         if not (found := client.read(nodes.voters(), nodes.project.tls, nodes.key(_KEY))):
             return
         version, folder = found["postgres"], found["folder"]
-        if not version and folder != _folder(nodes):
+        if not version and not (nodes.project.state / _MARKER).exists():
             hint = "go there, and complete it: haop upgrade --to VERSION; or return: haop upgrade --back"
             raise Refused(f"an upgrade was interrupted in {folder}", hint=hint)
         if version and version != nodes.spec.postgres:

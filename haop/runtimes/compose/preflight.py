@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop import features
-from haop.errors import HaopError, Refused
+from haop.errors import HaopError, OtherVersion, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
 from haop.postgres.log import startup_errors
@@ -200,12 +200,16 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
     folder = f"/usr/lib/postgresql/{spec.postgres}/bin:" if spec.hosts else ""
     _, output = containers.run_once(image, ["sh", "-c", f'PATH="{folder}$PATH" postgres --version']) or (0, "")
     if (found := re.search(r"\(PostgreSQL\) (\d+)", output)) and int(found[1]) != spec.postgres:
-        raise Refused(
+        raise OtherVersion(
             f"the image {node_image(spec)} has PostgreSQL {found[1]}; haop.toml says postgres = {spec.postgres}",
             hint=f"if the cluster is new or was created with this image: haop down, set postgres = {found[1]} in "
             f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}. "
             "To change the version of existing data: haop upgrade --to VERSION",
+            found=int(found[1]),
         )
+    if "postgres: not found" in output and not spec.hosts:  # over hosts, `check_base` says more
+        hint = f"name an image that works like postgres:{spec.postgres}"
+        raise Refused(f"the image {image} has no PostgreSQL", hint=hint)
 
 
 def check_base(spec: ClusterSpec, containers: "Containers") -> None:
