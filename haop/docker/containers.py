@@ -354,6 +354,11 @@ class Containers:
                 self.client.start(container["Id"])
                 code = self.client.wait(container["Id"])["StatusCode"]
                 return code, self.client.logs(container["Id"]).decode(errors="replace").strip()
+            except APIError as error:
+                if "unable to find user postgres" not in str(error):
+                    raise
+                message = f"the image {image} has no PostgreSQL: it lacks the user postgres"
+                raise Refused(message, hint="name an image that works like the official image postgres") from error
             finally:
                 self.client.remove_container(container["Id"], force=True, v=True)
 

@@ -61,7 +61,7 @@ def test_official_image_keeps_its_variant(old, new):
 
 @pytest.mark.parametrize(
     ("image", "version", "message"),
-    [("postgis/postgis:15-3.4", 18, "run the image"), (None, 99, "does not know"), (None, 14, "does not know")],
+    [("postgis/postgis:15-3.4", 18, "run the image"), (None, 99, "does not know"), (None, 14, "newer than 14")],
 )
 def test_unknown_image_or_version_is_refused(image, version, message):
     with pytest.raises(Refused, match=message):

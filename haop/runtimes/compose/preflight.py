@@ -207,9 +207,6 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
             "To change the version of existing data: haop upgrade --to VERSION",
             found=int(found[1]),
         )
-    if "postgres: not found" in output and not spec.hosts:  # over hosts, `check_base` says more
-        hint = f"name an image that works like postgres:{spec.postgres}"
-        raise Refused(f"the image {image} has no PostgreSQL", hint=hint)
 
 
 def check_base(spec: ClusterSpec, containers: "Containers") -> None:
