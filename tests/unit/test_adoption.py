@@ -88,7 +88,7 @@ def test_databases_that_cannot_be_adopted(change: dict[str, Any], code: str) -> 
 
 
 @pytest.mark.parametrize("version", ["9.6", "14"])
-def test_what_a_dump_would_leave_out_is_refused(version: str) -> None:
+def test_closed_database_and_prepared_transaction_refuse_adoption_by_dump(version: str) -> None:
     old = replace(OLD, environment={**OLD.environment, "PG_MAJOR": version})
     server = replace(SERVER, closed=("archive",), prepared=1)
     assert of_container(old) == of_server(OLD, server, 2) == []
