@@ -88,14 +88,19 @@ def test_docker_context_is_used(shop: Cluster, haop: Haop, config: Path, monkeyp
     monkeypatch.setenv("DOCKER_CONTEXT", "near")
     assert haop("-C", str(shop.project.root), "status").code == 0
     monkeypatch.setenv("DOCKER_CONTEXT", "gone")
-    refused = haop("-C", str(shop.project.root), "status")
-    assert refused.code == 2
-    assert "Docker does not answer at unix:///nonexistent.sock" in refused.err
+
+    def status() -> str:
+        """The servers answer, so status shows them, with a finding about Docker."""
+        done = haop("-C", str(shop.project.root), "status")
+        assert done.code == 3
+        return " ".join(done.out.split())
+
+    assert "Docker does not answer at unix:///nonexistent.sock" in status()
     monkeypatch.setenv("DOCKER_CONTEXT", "unknown")
-    assert "there is no Docker context 'unknown'" in haop("-C", str(shop.project.root), "status").err
+    assert "there is no Docker context 'unknown'" in status()
     monkeypatch.delenv("DOCKER_CONTEXT")
     (config / "config.json").write_text(json.dumps({"currentContext": "gone"}))
-    assert "unix:///nonexistent.sock" in haop("-C", str(shop.project.root), "status").err
+    assert "unix:///nonexistent.sock" in status()
 
 
 def test_docker_host_overrides_the_context(

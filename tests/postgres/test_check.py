@@ -23,6 +23,7 @@ from haop.cluster import Cluster
 from haop.operations.up import up
 from haop.postgres.binaries import installation
 from haop.postgres.connection import connected, query
+from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, only_local, require
@@ -289,12 +290,23 @@ def test_trust_in_pg_hba_is_reported(shop: Cluster, haop: Haop) -> None:
     assert run_check(haop, shop)[0] == 0
 
 
-def test_replication_without_tls_is_reported(shop: Cluster) -> None:
+@pytest.fixture
+def permissive(folder: Path, runtime: str) -> Iterator[Cluster]:
+    """A cluster that accepts connections without TLS, too."""
+    made = support.make_project(folder / "shop", runtime=runtime)
+    config = made.project.root / "haop.toml"
+    config.write_text(config.read_text().replace("require_tls = true", "require_tls = false"))
+    with support.running(Cluster.of(load(config.parent))) as cluster:
+        yield cluster
+
+
+def test_replication_without_tls_is_reported(permissive: Cluster) -> None:
+    shop = permissive
     if not shop.runtime.tls:
         pytest.skip("this machine's newest PostgreSQL has no TLS")
     standby = support.standby_of(shop)
     ((conninfo,),) = support.sql(shop, standby, "SHOW primary_conninfo")
-    plain = f"{conninfo} sslmode=disable"
+    plain = f"{conninfo} sslmode=disable channel_binding=disable"
     for value in (plain, conninfo):
         support.sql(shop, standby, "ALTER SYSTEM SET primary_conninfo = '{}'".format(str(value).replace("'", "''")))
         support.sql(shop, standby, "SELECT pg_reload_conf()")
