@@ -1,1 +1,5 @@
 """Benchmarks: each measures its sides in one run. figures.py keeps the figures that README.md shows."""
+
+import os
+
+os.environ["HAOP_SIZING"] = "off"  # haop and its peers get the same settings, on every machine

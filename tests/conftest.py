@@ -28,6 +28,7 @@ from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
 
 # In the environment, so that parallel test workers have the same values.
 os.environ.pop("COLUMNS", None)  # haop's output has the same width wherever tests run
+os.environ["HAOP_SIZING"] = "off"  # and a new project the same settings
 SEED = int(os.environ.setdefault("SEED", str(random.SystemRandom().randrange(10**6))))
 MAJORS = (OLDEST, NEWEST)
 RUNTIMES = ("local", "compose")

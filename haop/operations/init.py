@@ -18,7 +18,7 @@ from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
 from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
-from haop.operations import render
+from haop.operations import render, sizing
 from haop.postgres.binaries import INSTALL_WHEEL, installations
 from haop.project import CONFIG, ENV, STATE, Project, certificates, load, rendering
 from haop.project.audit import record
@@ -79,7 +79,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     wanted = options.runtime or fixed
     chosen = None if wanted else _choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
-    project = write_project(folder, rendering.project(spec))
+    project = write_project(folder, rendering.project(spec, sizing.measure(spec, folder)))
     project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes")
     render.refresh(Cluster.of(project))
     return InitResult(project, created=True, runtime_reason=chosen.reason if chosen else None)

@@ -13,7 +13,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
-from haop.operations import declared, render, status, switchover
+from haop.operations import declared, render, sizing, status, switchover
 from haop.operations import restart as restarts
 from haop.project import intent
 from haop.project.audit import audited
@@ -98,7 +98,7 @@ def up(
         if declarations:  # after the restarts: an extension may need their image, or their libraries
             declared.converge(cluster, progress)
         # These leave the health, and with it the exit code, as it is.
-        warnings = orphans.findings(() if prune else orphan_names)
+        warnings = orphans.findings(() if prune else orphan_names) + sizing.findings(cluster.project.spec)
         warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
         return replace(assessment, findings=(*assessment.findings, *warnings))
 

@@ -12,9 +12,11 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from haop.features import sidecar_kinds
 from haop.model import settings
 from haop.model.config.sections import OWN_PARAMETERS, layout
+from haop.model.config.sizing import Machine, for_machine
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.model.service import Endpoint, Kind, Service
 from haop.model.settings import quorum
+from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
 from haop.system.files import shipped
 
@@ -51,6 +53,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "networks": networks,
         "host": "hostssl" if spec.require_tls else "host",
         "parameters": spec.parameters,
+        "sizing": {name: value for name, value in spec.sizing.items() if name not in spec.parameters},
         "copies_slots": spec.copies_slots,
         "summarises": any(sidecar.wal for sidecar in spec.sidecars.values()) and version.incremental_backups,
         **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},
@@ -148,8 +151,11 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
     return {**files, "roles.sql": _ROLES.read_text(encoding="utf-8")}
 
 
-def project(spec: ClusterSpec) -> dict[str, str]:
-    """The files that `haop init` writes next to `stack/`, as file name to content. Each call makes new passwords."""
+def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]:
+    """The files that `haop init` writes next to `stack/`, as file name to content. Each call makes new passwords.
+
+    With a `machine`, memory and WAL are sized for it.
+    """
     environment = _environment()
     toml = environment.get_template("project/haop.toml.j2").render(
         name=spec.name,
@@ -165,6 +171,9 @@ def project(spec: ClusterSpec) -> dict[str, str]:
         roles=[role for role in spec.roles if role not in {database.owner for database in spec.databases}],
         nodes=spec.nodes,
         parameters=spec.parameters,
+        sizing=for_machine(machine, len(spec.nodes)) if machine else {},
+        machine=machine,
+        size=size,
         require_tls=spec.require_tls,
         places=spec.hosts,
         endpoint=spec.endpoint,

@@ -23,7 +23,7 @@ _SETTINGS = (
     "drills.*", "endpoint.*", "etcd.*", "guard.*", "local.*", "monitoring.*", "nodes.*", "objectives.*",
     "offsite.limit", "patroni.*", "pooler.*", "redis.*", "web.port", "web.listens_on", "web.secrets",
 )  # fmt: skip
-_PARAMETERS = "postgres.parameters."
+_PARAMETERS = ("postgres.parameters.", "postgres.sizing.")
 # The parameters whose texts stay. Others stay if they are numbers or switches; those of an application never do.
 _TEXT_PARAMETERS = (
     "*_libraries", "archive_mode", "datestyle", "default_transaction_isolation", "huge_pages", "io_method", "lc_*",
@@ -88,7 +88,7 @@ def allowed(value: Any, redactor: Redactor, path: str = "") -> Any:
 
 def _is_allowed(key: str, value: object) -> bool:
     if key.startswith(_PARAMETERS):
-        name = key.removeprefix(_PARAMETERS).lower()
+        name = key.split(".", 2)[2].lower()
         is_amount = "." not in name and bool(_AMOUNT.fullmatch(str(value)))
         return is_amount or any(fnmatchcase(name, pattern) for pattern in _TEXT_PARAMETERS)
     if key in _NAMES or key in _SETTINGS:

@@ -175,6 +175,8 @@ def _print_summary(result: "InitResult") -> None:
     root, spec = result.project.root, result.project.spec
     ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
     OUT.print(f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}")
+    if spec.sizing:
+        OUT.print(f"sized for this machine: {', '.join(map(' '.join, spec.sizing.items()))}", soft_wrap=True)
     if spec.hosts and len(spec.hosts.machines) > 1:
         OUT.print(ALLOW_REMARK, soft_wrap=True)
     if result.runtime_reason:

@@ -34,6 +34,7 @@ from haop.model.config.sections import (
     parameters_from,
 )
 from haop.model.config.sidecar import Sidecar
+from haop.model.config.sizing import sizing_from
 from haop.model.config.table import SpecError, Table
 from haop.model.versions import POSTGRES_VERSIONS as POSTGRES_VERSIONS  # noqa: PLC0414 - exported
 from haop.model.versions import VERSIONS
@@ -122,6 +123,7 @@ class ClusterSpec:
     objectives: Objectives = field(default_factory=Objectives)
     drill_every_seconds: float = 0.0  # the intended interval between drills; 0: none
     parameters: Mapping[str, str]
+    sizing: Mapping[str, str] = field(default_factory=dict)  # for this machine; `parameters` override it
     guard: GuardSpec = field(default_factory=GuardSpec)
     notify: bool = False  # whether haop.toml has [notify]
     compatibility: Compatibility = field(default_factory=Compatibility)
@@ -263,6 +265,7 @@ class ClusterSpec:
             objectives=Objectives.from_table(top.table("objectives", required=False)),
             drill_every_seconds=drills.duration("every", 0.0),
             parameters=parameters_from(postgres.table("parameters", required=False)),
+            sizing=sizing_from(postgres.table("sizing", required=False)),
             guard=GuardSpec.from_table(top.table("guard", required=False)),
             notify=notifies(top, has_keys=bool(hosts_spec)),
             compatibility=Compatibility.from_table(top.table("compatibility", required=False)),

@@ -1,0 +1,72 @@
+"""Measures the machine of a new cluster, and warns if its settings do not fit its containers."""
+
+import os
+import shutil
+from contextlib import closing, suppress
+from pathlib import Path
+
+from haop.errors import HaopError
+from haop.model.config.sizing import Machine
+from haop.model.config.spec import ClusterSpec
+from haop.model.finding import Finding, Severity
+from haop.model.text import size
+from haop.model.values import parse_size
+
+SIZING = "HAOP_SIZING"
+_CGROUP_LIMITS = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"))
+
+
+def measure(spec: ClusterSpec, folder: Path) -> Machine | None:
+    """The machine on which the nodes of a project in this folder will run; None if it is unknown, or not asked for."""
+    if spec.hosts or os.environ.get(SIZING) == "off":
+        return None
+    if spec.deployment.in_containers:
+        return _of_docker()
+    return Machine(_memory(), _free_disk(next(path for path in (folder, *folder.parents) if path.exists())))
+
+
+def findings(spec: ClusterSpec) -> tuple[Finding, ...]:
+    """A warning if shared_buffers take more than half of `[compose] memory`; the kernel would kill a busy node."""
+    text = {**spec.sizing, **spec.parameters}.get("shared_buffers")
+    if not (text and spec.compose.memory):
+        return ()
+    with suppress(ValueError):  # a form that only PostgreSQL reads
+        buffers = int(text) * 8192 if text.isdecimal() else parse_size(text)
+        if buffers > (limit := parse_size(spec.compose.memory)) / 2:
+            table = "parameters" if "shared_buffers" in spec.parameters else "sizing"
+            finding = Finding(
+                code="memory-short",
+                severity=Severity.WARNING,
+                message=f"shared_buffers is {size(buffers)}, and each node's memory limit is {size(limit)}",
+                hint=f"set shared_buffers under [postgres.{table}] to a quarter of the limit, or raise compose.memory",
+            )
+            return (finding,)
+    return ()
+
+
+def _of_docker() -> Machine | None:
+    """Docker's machine may be a virtual one, with less memory and a disk of its own."""
+    from haop.docker import engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
+
+    try:
+        with closing(engine.connect()) as client, engine.translate_errors("ask Docker for its memory"):
+            info = client.info()
+    except HaopError:
+        return None
+    return Machine(int(info["MemTotal"]), _free_disk(Path(info["DockerRootDir"])))
+
+
+def _memory() -> int:
+    """The machine's memory, or the limit of the container in which haop runs."""
+    limits = [os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")]
+    for path in _CGROUP_LIMITS:
+        with suppress(OSError, ValueError):  # no such file, or "max"
+            limits.append(int(path.read_text(encoding="ascii")))
+    return min(limits)
+
+
+def _free_disk(path: Path) -> int | None:
+    try:
+        return shutil.disk_usage(path).free
+    except OSError:
+        return None

@@ -1,0 +1,92 @@
+"""`haop init` sizes memory and WAL for the machine."""
+
+import tomllib
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from haop.cluster import Cluster
+from haop.errors import Refused
+from haop.model.config.sections import ComposeSpec
+from haop.model.config.sizing import Machine, for_machine
+from haop.operations import sizing
+from haop.operations.init import InitOptions, initialise, specification
+from haop.project import Project, load
+from haop.report import configuration
+
+pytestmark = pytest.mark.quick
+GB = 2**30
+
+
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
+    monkeypatch.delenv("HAOP_SIZING")
+    return initialise(tmp_path / "new" / "shop", InitOptions(runtime="local")).project
+
+
+def edited(project: Project, old: str, new: str) -> Project:
+    path = project.root / "haop.toml"
+    path.write_text(path.read_text().replace(old, new, 1))
+    return load(project.root)
+
+
+@pytest.mark.parametrize(
+    ("machine", "nodes", "expected"),
+    [
+        (Machine(GB, 2 * GB), 3, "128MB 64MB 256MB 1GB"),
+        (Machine(int(7.7 * GB), 50 * GB), 2, "960MB 64MB 1600MB 6GB"),
+        (Machine(24 * GB, 96 * GB), 3, "2GB 256MB 2GB 8GB"),
+        (Machine(512 * GB, 8000 * GB), 2, "8GB 1GB 4GB 64GB"),
+    ],
+)
+def test_nodes_share_the_machine(machine: Machine, nodes: int, expected: str) -> None:
+    assert " ".join(for_machine(machine, nodes).values()) == expected
+
+
+def test_init_says_what_it_sized_and_the_servers_get_it(project: Project) -> None:
+    text, settings = (project.root / "haop.toml").read_text(), Cluster.of(project).settings()
+    assert "for 2 nodes that share " in text
+    assert len(sized := tomllib.loads(text)["postgres"]["sizing"]) == 4
+    last = dict(line.partition("#")[0].strip().split(" = ") for line in settings.splitlines() if line[:1].isalpha())
+    assert {name: last[name] for name in sized} == {name: f"'{value}'" for name, value in sized.items()}
+    assert not {*sized.values()} & {*configuration.secrets({"postgres": {"sizing": sized}}, "")}
+
+
+def test_parameters_override_it(project: Project) -> None:
+    project = edited(project, "# max_connections = 200", 'shared_buffers = "77MB"')
+    lines = Cluster.of(project).settings().splitlines()
+    assert [line for line in lines if line.startswith("shared_buffers")] == ["shared_buffers = '77MB'"]
+
+
+@pytest.mark.parametrize(("line", "error"), [('max_wal_size = "big" #', "expected a size"), ("port = 1 #", "unknown")])
+def test_bad_key_is_refused(project: Project, line: str, error: str) -> None:
+    with pytest.raises(Refused, match=f"postgres.sizing.{line.split(maxsplit=1)[0]}: {error}"):
+        edited(project, "max_wal_size =", line)
+
+
+def test_this_machine_says_nothing_about_hosts(project: Project) -> None:
+    spec = specification(project.root, InitOptions(engine="patroni", postgres=17), "hosts")
+    assert sizing.measure(spec, project.root) is None
+
+
+@pytest.mark.parametrize(
+    ("memory", "parameters", "table"),
+    [
+        (None, {}, None),
+        ("4g", {}, None),
+        ("2g", {}, "sizing"),
+        ("2g", {"shared_buffers": "512MB"}, None),
+        ("2048m", {"shared_buffers": "200000"}, "parameters"),
+    ],
+)
+def test_warning_if_container_is_too_small(
+    project: Project, memory: str | None, parameters: dict[str, str], table: str | None
+) -> None:
+    compose = ComposeSpec(memory=memory)
+    found = sizing.findings(
+        replace(project.spec, sizing={"shared_buffers": "2GB"}, parameters=parameters, compose=compose)
+    )
+    assert [(each.code, f"[postgres.{table}]" in str(each.hint)) for each in found] == [("memory-short", True)] * bool(
+        table
+    )
