@@ -8,8 +8,7 @@ from psycopg.rows import dict_row
 from haop.errors import ConnectionFailed
 from haop.model.diagnosis import HbaRule, ServerFacts
 from haop.model.service import Endpoint
-from haop.model.settings import Pending
-from haop.postgres import stats
+from haop.postgres import settings, stats
 from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, query
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -32,7 +31,7 @@ def server(endpoint: Endpoint, login: Login, database: str) -> ServerFacts:
         assert row is not None
         rules = hba_rules(connection)
         slots = stats.slots(connection)
-        pending = tuple(Pending(**r) for r in cursor.execute(query("pending")))
+        pending = settings.read_pending(connection)
         collations = differing_collations(connection)
     clock = row.pop("clock")
     trust: dict[str, Any] = {}

@@ -2,18 +2,21 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
+from typing import Any
 
 from psycopg import ProgrammingError
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from haop.errors import HaopError
+from haop.errors import DeadlineExceeded, HaopError
 from haop.model.service import Endpoint
 from haop.model.settings import Pending
-from haop.postgres.connection import Login, connected, query
+from haop.postgres.connection import BoundedConnection, Login, connected, query
 from haop.system.waiting import wait_until
 
 _RELOAD_SECONDS = 15.0
+_WRITE_SECONDS = 5.0
 # An error without a file: a setting that needs a restart was removed from all files (guc-file.l); not a real error.
 _CONFIG_ERRORS = """
 SELECT sourcefile || ': ' || error FROM pg_file_settings
@@ -65,7 +68,20 @@ def pending(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
         ConnectionFailed: the server did not answer.
     """
     with connected(endpoint, login) as connection:
-        return tuple(Pending(*row) for row in connection.execute(query("pending")))
+        return read_pending(connection)
+
+
+def read_pending(connection: BoundedConnection) -> tuple[Pending, ...]:
+    """Like `pending`. Reads again while Patroni is rewriting postgresql.conf: all settings would seem removed."""
+    rows: list[tuple[Any, ...]] = []
+
+    def is_written() -> bool:
+        rows[:] = connection.execute(query("pending"))
+        return not any(unwritten for *_, unwritten in rows)
+
+    with suppress(DeadlineExceeded):  # the file really lacks the settings
+        wait_until(is_written, deadline=_WRITE_SECONDS, waiting_for="postgresql.conf to be written")
+    return tuple(Pending(name, current, wanted) for name, current, wanted, _ in rows)
 
 
 def in_files(endpoint: Endpoint, login: Login, wanted: Mapping[str, str]) -> bool:

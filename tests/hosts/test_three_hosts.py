@@ -113,15 +113,16 @@ def test_host_failure_loses_no_acknowledged_row(haop: Haop, lab: tuple[Cluster, 
         primary = cluster.engine.observe().primary
         return primary.name if primary and primary.name != old else None
 
-    new = wait_until(replaced, deadline=90, waiting_for="another primary")
-    assert support.sql(cluster, new, "SELECT count(*) FROM kept", database="shop") == [(1000,)]
-    assert cluster.runtime.state(old).state is State.UNKNOWN, "the host is unreachable"
-    assert status.observe(cluster).health is Health.DEGRADED
-    done = haop("-C", str(cluster.project.root), "up", "--yes")
-    assert done.code == 3, done.err
-    assert machine.name in done.out
-
-    machine.start()
+    try:
+        new = wait_until(replaced, deadline=90, waiting_for="another primary")
+        assert support.sql(cluster, new, "SELECT count(*) FROM kept", database="shop") == [(1000,)]
+        assert cluster.runtime.state(old).state is State.UNKNOWN, "the host is unreachable"
+        assert status.observe(cluster).health is Health.DEGRADED
+        done = haop("-C", str(cluster.project.root), "up", "--yes")
+        assert done.code == 3, done.err
+        assert machine.name in done.out
+    finally:
+        machine.start()  # the other tests share the hosts
     wait_until(lambda: cluster.engine.observe().streams(old), deadline=120, waiting_for=f"{old} to stream again")
     support.await_health(cluster)
 

@@ -193,8 +193,9 @@ class Converging:
         self._reloaded.clear()
         self._refused_at.clear()
         for node in nodes.observe().reachable:
+            # Patroni reloads only later, and truncates the server's files before it writes them: so the server first.
+            settings.reload_stale(node.endpoint, nodes.accounts.admin)
             self._reload(node.name)
-            settings.reload_stale(node.endpoint, nodes.accounts.admin)  # Patroni does not watch postgresql.conf
 
     def verify(self) -> None:
         """Wait until every running standby streams, and replays a token."""

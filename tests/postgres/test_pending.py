@@ -1,0 +1,32 @@
+"""The settings that need a restart, on a server that is started as Patroni starts it."""
+
+import threading
+
+from haop.model.service import Endpoint
+from haop.postgres import settings
+from tests import support
+from tests.conftest import only_local
+
+START = """
+    echo 'max_wal_senders = 22' >"$PGDATA/patroni.conf"
+    pg_ctl start -l "$PGDATA.log" -o "-c config_file='$PGDATA/patroni.conf' -c data_directory='$PGDATA' -p {port} \
+        -c hba_file='{hba}' -c unix_socket_directories= -c max_wal_senders=22"
+    : >"$PGDATA/patroni.conf"
+"""
+
+
+@only_local  # a query
+def test_half_written_settings_file_needs_no_restart(runtime, folder):
+    """Patroni truncates postgresql.conf at each reload, and then writes it."""
+    with support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:
+        shop.runtime.stop("db1")
+        port = support.free_ports(1)
+        support.run_shell_on_node(shop, "db1", START.format(port=port, hba=shop.project.root / "stack" / "pg_hba.conf"))
+        write = "echo 'max_wal_senders = 22' >\"$PGDATA/patroni.conf\""
+        writer = threading.Timer(1, support.run_shell_on_node, [shop, "db1", write])
+        writer.start()
+        try:
+            assert settings.pending(Endpoint("127.0.0.1", port), shop.accounts.admin) == ()
+        finally:
+            writer.join()
+            support.run_shell_on_node(shop, "db1", "pg_ctl stop")
