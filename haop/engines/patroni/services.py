@@ -116,7 +116,8 @@ def _node(
         spec, {node.name: Endpoint(host.address, node.port)}, admission.configured_networks(spec.hosts)
     )
     settings = _patroni(spec, node, host, secrets, rendered["pg_hba.conf"])
-    settings["bootstrap"]["dcs"] |= standby_of(source) if source else {}
+    # After a strict bootstrap Patroni 4.1 writes the invalid "ANY None (*)". `haop up` turns the mode on afterwards.
+    settings["bootstrap"]["dcs"] |= standby_of(source) if source else {"synchronous_mode_strict": False}
     if not (new or source):
         del settings["bootstrap"]
     initial = f"{layout(spec.postgres).data}/{_INITIAL_SETTINGS}"
