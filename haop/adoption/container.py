@@ -13,13 +13,15 @@ from docker.errors import APIError, NotFound
 
 from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer
 from haop.docker.containers import GUEST, IDENTITY
-from haop.docker.engine import connect, run_inside, translate_errors
+from haop.docker.engine import connect, run_inside, stop_container, translate_errors
 from haop.docker.volumes import exists, users
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
 from haop.postgres.connection import query
+from haop.runtimes import work
 from haop.system.programs import run
-from haop.system.waiting import wait_until
+from haop.system.progress import Work
+from haop.system.waiting import NO_LIMIT_SECONDS, wait_for_call, wait_until
 
 _SERVICE, _STACK = "com.docker.compose.service", "com.docker.compose.project"
 _FOLDER, _FILES, _ENV_FILES = (f"{_STACK}.{name}" for name in ("working_dir", "config_files", "environment_file"))
@@ -140,7 +142,14 @@ class OldContainerClient:
 
         name = self.find(reference, folder).name
         hint = f"see why: docker logs {name}; then run the same command again"
-        return wait_until(answering, deadline=_ANSWER_SECONDS, pause=0.2, waiting_for=f"{name} to answer", hint=hint)
+        return wait_until(
+            answering,
+            deadline=_ANSWER_SECONDS,
+            pause=0.2,
+            waiting_for=f"{name} to answer",
+            hint=hint,
+            progress=lambda: self._work(name),
+        )
 
     def run_script(self, old: OldContainer, script: tuple[str, Mapping[str, str]]) -> None:
         """Run a script of psql, with its variables, in the running server."""
@@ -180,7 +189,12 @@ class OldContainerClient:
 
     def checkpoint(self, old: OldContainer) -> None:
         """Write a checkpoint while clients still work, so that the shutdown checkpoint is short."""
-        self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS)  # the second flushes changes made during the first
+        wait_for_call(  # the second checkpoint flushes changes made during the first
+            lambda: self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS, seconds=NO_LIMIT_SECONDS),
+            deadline=_STOP_SECONDS,
+            waiting_for=f"a checkpoint of {old.name}",
+            progress=lambda: self._work(old.id),
+        )
 
     def tag(self, old: OldContainer, name: str) -> None:
         """Tag the image that the container runs."""
@@ -198,7 +212,7 @@ class OldContainerClient:
             with suppress(APIError):  # it has stopped already
                 if old_image:
                     self._client.kill(container, "SIGINT")
-            self._client.stop(container, timeout=_STOP_SECONDS)
+            stop_container(self._client, container, "the database", _STOP_SECONDS, lambda: self._work(container))
 
     def start(self, container: str, restart: str) -> None:
         """Start the container with its former restart policy."""
@@ -263,13 +277,28 @@ class OldContainerClient:
                 configs += [self._client.inspect_container(each["Id"])["Config"] for each in listed]
         return tuple(dict.fromkeys(entry.partition("=")[2] for config in configs for entry in config["Env"] or ()))
 
-    def _sql(self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None) -> str:
-        environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
-        return self._shell(old.id, _RUN_SQL, "postgres", {**environment, **(variables or {})})
+    def _work(self, container: str) -> list[Work]:
+        listing = self._shell(container, work.LIST_PROCESSES, "postgres")
+        return work.of_processes("the database", work.parse(listing), listing)
 
-    def _shell(self, container: str, script: str, user: str, variables: Mapping[str, str] | None = None) -> str:
+    def _sql(
+        self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None, seconds: int | None = None
+    ) -> str:
+        environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
+        return self._shell(old.id, _RUN_SQL, "postgres", {**environment, **(variables or {})}, seconds)
+
+    def _shell(
+        self,
+        container: str,
+        script: str,
+        user: str,
+        variables: Mapping[str, str] | None = None,
+        seconds: int | None = None,
+    ) -> str:
         with translate_errors("run a program in the container"):
-            done = run_inside(self._client, container, ["sh", "-c", script], user=user, variables=variables)
+            done = run_inside(
+                self._client, container, ["sh", "-c", script], user=user, variables=variables, seconds=seconds
+            )
         if done.code:
             last = done.err.strip().splitlines()[-2:]
             raise HaopError(f"the database does not answer: {' / '.join(last) or f'exit code {done.code}'}")

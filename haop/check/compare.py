@@ -102,7 +102,7 @@ class TableComparison:
         reader: the role that reads, and the database.
         admin: the superuser that locks the tables.
         contents: whether to compute checksums of the contents; else only rows are counted.
-        patience: seconds to wait, without a lock, for a standby that is behind.
+        patience: seconds to wait, without a lock, for a standby that is behind and does not advance.
         clock: the source of time.
     """
 
@@ -264,18 +264,18 @@ class TableComparison:
     def _await_replay(self, lsn: Lsn) -> None:
         end = self._clock.monotonic() + _REPLAY_SECONDS
         for node in self._standbys():
-            if (left := end - self._clock.monotonic()) < 0 or not self._replays(node, lsn, left):
+            if (left := end - self._clock.monotonic()) < 0 or not self._replays(node, lsn, left, locked=True):
                 raise _ReplayLate(node, lsn)
 
     def _await_without_lock(self, late: _ReplayLate) -> None:
         self._late += 1
-        if late.node not in self._lost and not self._replays(late.node, late.lsn, self._patience):
+        if late.node not in self._lost and not self._replays(late.node, late.lsn, self._patience, locked=False):
             self._lost[late.node] = f"it did not replay {late.lsn} within {self._patience:g} s"
         elif self._late >= _MAX_LATE:
             self._lost[late.node] = f"its replay stays more than {_REPLAY_SECONDS:g} s behind"
             self._late = 0
 
-    def _replays(self, node: str, lsn: Lsn, seconds: float) -> bool:
+    def _replays(self, node: str, lsn: Lsn, seconds: float, *, locked: bool) -> bool:
         """Whether a standby replays a position in time; True also if the connection fails, which puts it in _lost."""
         try:
             link = self._link(node)
@@ -284,6 +284,7 @@ class TableComparison:
                 deadline=seconds,
                 pause=0.001,
                 waiting_for=f"{node} to replay {lsn}",
+                progress=None if locked else lambda: replication.replay_work(link, node),  # writers wait for a lock
                 clock=self._clock,
             )
         except DeadlineExceeded:

@@ -14,6 +14,7 @@ from haop.model.diagnosis import HbaRule
 from haop.model.service import Endpoint
 from haop.postgres import examine, replication
 from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
+from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
 READ_ONLY = "25006"  # read_only_sql_transaction
@@ -58,8 +59,12 @@ def replay_seconds(
                     found[name] = reason(error)
             return len(found) == len(standbys)
 
+        def progress() -> Iterator[Work]:
+            for name in connections.keys() - found.keys():
+                yield from replication.replay_work(connections[name], name)
+
         with suppress(DeadlineExceeded):
-            wait_until(all_replayed, deadline=deadline, pause=0.002, waiting_for=f"standbys to replay {token}")
+            wait_until(all_replayed, deadline=deadline, pause=0.002, waiting_for="the token", progress=progress)
     late = f"it did not replay the token at {token} within {deadline:g} s"
     return {name: found.get(name, late) for name in standbys}
 

@@ -14,12 +14,12 @@ import docker
 from docker.errors import APIError, DockerException, NotFound
 
 from haop.docker import kernel
-from haop.docker.engine import connect, run_inside, translate_errors, with_retries
+from haop.docker.engine import connect, run_inside, stop_container, translate_errors, with_retries
 from haop.docker.files import ContainerFiles, VolumeCache, packed
 from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused
 from haop.system.clock import SYSTEM_CLOCK, Clock
-from haop.system.waiting import meanwhile, wait_until
+from haop.system.waiting import WorkProbe, meanwhile, wait_until
 
 # A program installs its signal handlers a few tenths of a second after its start.
 _RETRY_SECONDS = (0.3, 0.7, 2.0, 5.0)
@@ -185,7 +185,9 @@ class Containers:
                 self.client.stop(found["Id"], timeout=0)
             self.client.start(self.id(service))
 
-    def stop(self, service: str, seconds: int, *, repeat_signal: bool = False) -> None:
+    def stop(
+        self, service: str, seconds: int, *, repeat_signal: bool = False, progress: WorkProbe | None = None
+    ) -> None:
         """Send the container's stop signal, and SIGKILL after a timeout.
 
         Args:
@@ -193,9 +195,10 @@ class Containers:
             seconds: the timeout.
             repeat_signal: send the signal repeatedly, to a program that accepts that. Process 1 of a container ignores
                 signals without a handler, and a program that has just started has none yet.
+            progress: the work of the shutdown, whose progress starts the timeout again.
         """
         with translate_errors(f"stop {service}"), self._repeating_signal(service) if repeat_signal else nullcontext():
-            self.client.stop(self.id(service), timeout=seconds)
+            stop_container(self.client, self.id(service), service, seconds, progress)
 
     def _repeating_signal(self, service: str) -> AbstractContextManager[None]:
         container = self.id(service)

@@ -7,6 +7,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
@@ -21,7 +22,7 @@ from urllib3.exceptions import ReadTimeoutError
 
 from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
 from haop.system.clock import SYSTEM_CLOCK, Clock
-from haop.system.waiting import wait_until
+from haop.system.waiting import NO_LIMIT_SECONDS, WorkProbe, wait_for_call, wait_until
 
 T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
@@ -107,6 +108,18 @@ def with_retries(call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
         raise failures[-1] from None
 
 
+def stop_container(client: APIClient, container: str, name: str, seconds: int, progress: WorkProbe | None) -> None:
+    """Send the stop signal to the container with this ID, and SIGKILL after so many seconds without progress."""
+    if not progress:
+        client.stop(container, timeout=seconds)
+        return
+    try:
+        stop = partial(client.stop, container, timeout=NO_LIMIT_SECONDS)
+        wait_for_call(stop, deadline=seconds, waiting_for=f"{name} to stop", progress=progress)
+    except DeadlineExceeded:
+        client.stop(container, timeout=0)
+
+
 def _parameters() -> dict[str, Any]:
     if os.environ.get("DOCKER_HOST"):
         return dict(kwargs_from_env())
@@ -179,6 +192,7 @@ def run_inside(
     *,
     user: str = "",
     variables: Mapping[str, str] | None = None,
+    seconds: int | None = None,
 ) -> ExecResult:
     """Run a program in a container and wait for it.
 
@@ -191,21 +205,23 @@ def run_inside(
         argv: the program and its arguments; other users of the machine can see them.
         user: the user who runs it; "" for the container's own user.
         variables: additions to its environment.
+        seconds: how long it may print nothing; None: the client's timeout.
 
     Raises:
         APIError, RequestException: Docker refuses the request.
-        DeadlineExceeded: the program printed nothing during the client's timeout.
+        DeadlineExceeded: the program printed nothing for too long.
     """
     exec_id = client.exec_create(container, list(argv), user=user, environment=dict(variables or {}))["Id"]
     address = f"{client.base_url}/v{client.api_version}/exec/{exec_id}/start"
     output: dict[int, bytes] = {1: b"", 2: b""}
-    with client.post(address, json={}, stream=True, timeout=client.timeout) as answer:
+    timeout = seconds or client.timeout
+    with client.post(address, json={}, stream=True, timeout=timeout) as answer:
         answer.raise_for_status()
         try:
             for stream, chunk in chunks(answer):
                 output[stream] += chunk
         except ReadTimeoutError:
-            raise DeadlineExceeded(f"{argv[0]} in a container did not finish within {client.timeout} s") from None
+            raise DeadlineExceeded(f"{argv[0]} in a container did not finish within {timeout} s") from None
     # Docker may send the last output a moment before it knows the exit code.
     result = wait_until(
         lambda: None if (state := client.exec_inspect(exec_id))["Running"] else state,

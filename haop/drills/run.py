@@ -291,7 +291,13 @@ class DrillRun:
             return
         with self.progress.step("wait until the cluster is whole"):
             try:
-                wait_until(lambda: not self.damage(), deadline=STEADY_SECONDS, pause=0.1, waiting_for="a whole cluster")
+                wait_until(
+                    lambda: not self.damage(),
+                    deadline=STEADY_SECONDS,
+                    pause=0.1,
+                    waiting_for="a whole cluster",
+                    progress=self.stage.work,
+                )
             except DeadlineExceeded:
                 if finding := self.damage():
                     self.stage.mark_inconclusive(f"the cluster is not whole after the drill: {finding.message}")

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from haop.cluster import Cluster
 from haop.drills.ledger import ClusterEvent, Ledger, Source
+from haop.engines import work
 from haop.engines.base import REJOIN_SECONDS
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.guard import process
@@ -22,8 +23,8 @@ from haop.project import guard_hold
 from haop.runtimes.base import Machines
 from haop.system import waiting
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import NO_PROGRESS
-from haop.system.waiting import wait_until
+from haop.system.progress import NO_PROGRESS, Work
+from haop.system.waiting import WorkProbe, wait_until
 
 T = TypeVar("T")
 _OUTAGE_CHECK_SECONDS = 0.05
@@ -62,7 +63,9 @@ class Stage:
         """The node that gets the fault."""
         return self.ledger.target
 
-    def _wait_until(self, probe: Callable[[], T | None], waiting_for: str, hint: str) -> T:
+    def _wait_until(
+        self, probe: Callable[[], T | None], waiting_for: str, hint: str, progress: WorkProbe | None = None
+    ) -> T:
         """Wait until the probe returns a value, while enforcing --max-outage.
 
         Raises:
@@ -75,7 +78,9 @@ class Stage:
                 self._check_outage()
             return found
 
-        return wait_until(check, deadline=REJOIN_SECONDS, pause=0.01, waiting_for=waiting_for, hint=hint)
+        return wait_until(
+            check, deadline=REJOIN_SECONDS, pause=0.01, waiting_for=waiting_for, hint=hint, progress=progress
+        )
 
     def _check_outage(self) -> None:
         since = max((log.acknowledged_at for log in self.ledger.writers), default=0.0) or self.ledger.begun_at
@@ -155,9 +160,16 @@ class Stage:
                 lambda: self.observer.reaches(self.nodes) and self.all_streaming(),
                 "every standby to stream",
                 hint="haop guard status",
+                progress=self.work,
             )
         else:
             self.cluster.engine.converge(self.cluster.services(), NO_PROGRESS)
+
+    def work(self) -> Iterator[Work]:
+        """The progress of the nodes that start or catch up."""
+        status = self.cluster.engine.observe()
+        yield from work.of_starting(self.cluster.runtime, status, self.nodes)
+        yield from work.of_lagging(status, self.nodes)
 
     def all_streaming(self) -> bool:
         """Whether there is one primary, and every other node streams from it."""

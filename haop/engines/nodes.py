@@ -1,11 +1,12 @@
 """Node operations that all engines share: observe, verify replication, choose the candidate of a switchover."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import partial
 
+from haop.engines import work
 from haop.engines.base import Switch
 from haop.errors import Refused
 from haop.model.config.spec import ClusterSpec, Durability
@@ -13,12 +14,14 @@ from haop.model.lsn import Lsn
 from haop.model.server import Role, Server
 from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, no_primary_error
+from haop.model.text import size
 from haop.postgres import observe, replication
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection, Login, Sessions, Unanswered, connected
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
 _REPLAY_SECONDS = 60.0
@@ -54,6 +57,28 @@ class Nodes:
     def _query_server(self, name: str) -> Server:
         with self.connected(name) as session:
             return observe.server_state(session)
+
+    def work(self, *names: str) -> list[Work]:
+        """The progress of these nodes on their way to stream, or to accept writes."""
+        status = self.observe()
+        found = {each.task: each for each in work.of_starting(self.runtime, status, names)}
+        if status.primary and (silent := [name for name in names if isinstance(status.node(name), Unreachable)]):
+            with suppress(Unanswered):
+                found |= {each.task: each for each in self._work_for_clones(status.primary.name, silent)}
+        return list(found.values())
+
+    def work_of_all(self) -> list[Work]:
+        return self.work(*(node.name for node in self.spec.nodes))
+
+    def _work_for_clones(self, primary: str, names: Iterable[str]) -> Iterator[Work]:
+        """Only the primary knows the size of a clone, and that it waits for a checkpoint."""
+        with self.connected(primary) as session:
+            for name in names:
+                if backup := replication.base_backup(session, name):
+                    sent, total = backup
+                    yield Work(f"clone of {name}", sent, f"{size(sent)} of about {size(total)}", "sent")
+            awaits_checkpoint = replication.base_backup_awaits_checkpoint(session)
+        yield from self.runtime.work(primary) if awaits_checkpoint else ()
 
     def role_on_disk(self, name: str) -> Role | None:
         """The role in which a node would start with its data; None if it has no data, or the role is unknown here."""
@@ -170,6 +195,7 @@ def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> 
                 pause=0.005,
                 waiting_for=f"{standby.name} to replay {position}",
                 hint="a long query on the standby may block replay",
+                progress=partial(replication.replay_work, connection, standby.name),
             )
 
 

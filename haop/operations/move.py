@@ -13,6 +13,7 @@ from pathlib import Path
 
 from haop.cluster import Cluster
 from haop.cluster.feature import stop_features
+from haop.engines import work
 from haop.engines.base import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import ClusterSpec, slot_of
@@ -275,8 +276,8 @@ def _primary(cluster: Cluster) -> str:
 
 def _checkpoint(cluster: Cluster, primary: str) -> Lsn:
     """Run a checkpoint, which makes the shutdown quick. Returns the primary's LSN after it."""
+    work.checkpoint(cluster.runtime, primary, cluster.accounts.admin)
     with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin, answer_seconds=300) as connection:
-        connection.execute("CHECKPOINT")
         last = replication.write_token(connection, "haop move")
         replication.write_token(connection, "haop move")  # a standby has all of a record once it has the next
         return last

@@ -16,6 +16,7 @@ from haop.model.settings import quorum
 from haop.postgres.connection import BoundedConnection, query
 from haop.postgres.observe import forks
 from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
 # The content of a placeholder history file, for a timeline of another node: a comment.
@@ -122,6 +123,12 @@ def base_backup(connection: BoundedConnection, node: str) -> tuple[int, int] | N
     return (int(row[0]), int(row[1])) if row else None
 
 
+def base_backup_awaits_checkpoint(connection: BoundedConnection) -> bool:
+    """Whether a base backup has not begun yet, because the server writes its checkpoint."""
+    statement = "SELECT FROM pg_stat_progress_basebackup WHERE phase = 'waiting for checkpoint to finish'"
+    return connection.execute(statement).rowcount > 0
+
+
 def write_token(connection: BoundedConnection, token: str) -> Lsn:
     """Write a token to the WAL, wait until it is flushed, and return a position after it.
 
@@ -152,6 +159,15 @@ def replayed(connection: BoundedConnection, lsn: Lsn) -> bool:
     """Whether a standby has replayed everything up to that position."""
     row = connection.execute("SELECT pg_last_wal_replay_lsn() >= %s::pg_lsn", [str(lsn)]).fetchone()
     return bool(row and row[0])
+
+
+def replay_work(connection: BoundedConnection, name: str) -> list[Work]:
+    """How far a standby has replayed: the progress of a wait for a fixed position."""
+    with suppress(errors.Error):  # the wait's own probe reports it
+        row = connection.execute("SELECT pg_last_wal_replay_lsn()::text").fetchone()
+        if row and row[0]:
+            return [Work(f"replay of {name}", Lsn.parse(row[0]).position, f"at {row[0]}")]
+    return []
 
 
 @contextmanager

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 from haop.errors import HaopError, Refused
 from haop.model.diagnosis import DiskFacts, Gap
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Service, ServiceState
+from haop.runtimes import work
+from haop.system.progress import Work
 
 PASSFILE_LINES = "HAOP_PASSFILE_LINES"
 
@@ -75,7 +77,7 @@ class Runtime(Protocol):
         """Start a service, unless it is running; returns at once."""
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
-        """Stop a service cleanly and wait for it; after the timeout it is killed, or the wait fails."""
+        """Stop a service cleanly and wait; after so many seconds without progress it is killed, or the wait fails."""
 
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
@@ -168,6 +170,15 @@ class Runtime(Protocol):
             return examination.data_directory(self.containers(name), name)
         except HaopError as error:
             return Gap(f"{name}: {error.message}", failed=True)
+
+    def work(self, name: str) -> Sequence[Work]:
+        """What the processes of a running node are working on, and how far they have come.
+
+        Raises:
+            HaopError: they cannot be listed.
+        """
+        listing = self.containers(name).execute(name, "sh", "-c", work.LIST_PROCESSES)
+        return work.of_processes(name, work.parse(listing), listing)
 
     def cut(self, name: str, *, clients: bool = True) -> None:
         """Disconnect a node from its peers and, by default, its clients; only for a deployment `in_containers`."""

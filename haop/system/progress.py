@@ -1,8 +1,25 @@
 """Progress reporting for operations."""
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass
 from typing import Protocol
+
+# The reporters of the open steps, the innermost last. A wait may be many calls, and a thread, away from its step.
+_REPORTERS: list[Callable[[str], None]] = []
+
+
+@dataclass(frozen=True, slots=True)
+class Work:
+    """How far a long task has come."""
+
+    task: str  # such as "clone of db2"
+    done: int  # in any unit; only a number that is higher than all before is progress
+    text: str  # the same for an operator
+    part: str = ""  # of a task whose parts each count from the beginning
+
+    def __str__(self) -> str:
+        return f"{self.task}: {self.text}"
 
 
 class Progress(Protocol):
@@ -20,3 +37,19 @@ class NoProgress:
 
 
 NO_PROGRESS = NoProgress()
+
+
+@contextmanager
+def showing_waits(report: Callable[[str], None]) -> Iterator[None]:
+    """Let the waits within this block report their progress to this function."""
+    _REPORTERS.append(report)
+    try:
+        yield
+    finally:
+        _REPORTERS.remove(report)
+
+
+def show(text: str) -> None:
+    """Report the progress of a wait to the innermost step, if there is one."""
+    for report in _REPORTERS[-1:]:
+        report(text)

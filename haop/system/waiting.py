@@ -1,15 +1,20 @@
-"""Polling with a deadline, and background threads that run while a context is open."""
+"""Waits with a deadline, which progress extends; and background threads that run while a context is open."""
 
 import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from typing import TypeVar
+from concurrent.futures import Future, wait
+from contextlib import contextmanager, suppress
+from typing import TypeAlias, TypeVar
 
-from haop.errors import DeadlineExceeded
+from haop.errors import DeadlineExceeded, HaopError
 from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.progress import Work, show
 
 T = TypeVar("T")
+WorkProbe: TypeAlias = Callable[[], Iterable[Work]]
+NO_LIMIT_SECONDS = 7 * 24 * 3600  # the own timeout of a call that `wait_for_call` watches
+_PROGRESS_SECONDS = 2.0  # between two probes of progress; a shorter wait has none
 # A pause is as long as the last probe took, or this fraction of the wait so far, up to a limit: waiting uses at most
 # half a core, and little while a server needs it to start.
 _PART, _LONGEST_PAUSE = 1 / 40, 0.25
@@ -23,6 +28,7 @@ def wait_until(
     waiting_for: str,
     pause: float = 0.02,
     hint: str | None = None,
+    progress: WorkProbe | None = None,
     clock: Clock = SYSTEM_CLOCK,
 ) -> T:
     """Call `probe` until it returns a true value, and return that value.
@@ -34,6 +40,8 @@ def wait_until(
         pause: seconds between two calls; longer after a slow call and in a long wait, so that probing
             does not slow down the server.
         hint: what the operator can do after the timeout.
+        progress: returns the work that is awaited, every few seconds. Progress is shown, and starts the deadline
+            again. Its errors count as no progress.
         clock: the source of time.
 
     Raises:
@@ -44,15 +52,36 @@ def wait_until(
     42
     """
     started = asked = clock.monotonic()
+    limit = _Deadline(deadline, waiting_for, hint, progress, clock)
     while not (answer := probe()):
         answered = clock.monotonic()
-        if answered >= started + deadline:
-            raise DeadlineExceeded(f"gave up after {deadline:g} s waiting for {waiting_for}", hint=hint)
+        left = limit.check()
         longer = min(max(answered - asked, (answered - started) * _PART), _LONGEST_PAUSE)
-        clock.sleep(min(max(pause, longer), started + deadline - answered))  # the last probe is at the deadline
+        clock.sleep(min(max(pause, longer), left))  # the last probe is at the deadline
         asked = clock.monotonic()
     _LOG.debug("waited for %s  %.3f s", waiting_for, clock.monotonic() - started)
     return answer
+
+
+def wait_for_call(call: Callable[[], T], *, deadline: float, waiting_for: str, progress: WorkProbe) -> T:
+    """Return the result of a blocking call, which has a thread of its own; the arguments are those of `wait_until`.
+
+    Raises:
+        DeadlineExceeded: the deadline passed. The call goes on, until it ends or haop exits.
+    """
+    result: Future[T] = Future()
+
+    def work() -> None:
+        try:
+            result.set_result(call())
+        except BaseException as error:  # noqa: BLE001 - raised again in the caller's thread
+            result.set_exception(error)
+
+    limit = _Deadline(deadline, waiting_for, None, progress, SYSTEM_CLOCK)
+    threading.Thread(target=work, name=waiting_for, daemon=True).start()
+    while not result.done():
+        wait([result], timeout=min(limit.check(), _LONGEST_PAUSE))
+    return result.result()
 
 
 @contextmanager
@@ -93,3 +122,42 @@ def running(targets: Sequence[Callable[[], None]], stop: threading.Event) -> Ite
         stop.set()
         for thread in threads:
             thread.join()
+
+
+class _Deadline:
+    def __init__(
+        self, seconds: float, waiting_for: str, hint: str | None, progress: WorkProbe | None, clock: Clock
+    ) -> None:
+        self._seconds, self._waiting_for, self._hint = seconds, waiting_for, hint
+        self._progress, self._clock = progress, clock
+        self._interval = min(_PROGRESS_SECONDS, seconds / 3)  # it takes two probes to see progress
+        now = clock.monotonic()
+        self._end, self._next_probe = now + seconds, now + self._interval
+        self._best: dict[tuple[str, str], int] = {}
+        self._last = ""
+
+    def check(self) -> float:
+        """The seconds that are left, at the time of the call or of progress; raises `DeadlineExceeded` if none are."""
+        now = self._clock.monotonic()
+        if self._progress and now >= min(self._next_probe, self._end):
+            if advanced := self._advanced(self._progress):
+                self._last = "; ".join(map(str, advanced))
+                self._end = self._clock.monotonic() + self._seconds
+                show(self._last)
+            self._next_probe = self._clock.monotonic() + self._interval
+        if now < self._end:
+            return self._end - now
+        how = f"without progress ({self._last}), " if self._last else ""
+        raise DeadlineExceeded(
+            f"gave up after {self._seconds:g} s {how}waiting for {self._waiting_for}", hint=self._hint
+        )
+
+    def _advanced(self, progress: WorkProbe) -> list[Work]:
+        """The work that has come further than ever: a task that fails and begins again makes no progress."""
+        advanced = []
+        with suppress(HaopError, OSError):
+            for work in progress():
+                if work.done > self._best.setdefault((work.task, work.part), work.done):
+                    self._best[work.task, work.part] = work.done
+                    advanced.append(work)
+        return advanced

@@ -10,7 +10,6 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from haop.cluster import Cluster
-from haop.engines.streaming import rejoin as rebuilding
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.model.service import State
@@ -128,20 +127,6 @@ def test_standby_with_lost_slot_needs_rebuild(shop: Cluster, haop: Haop) -> None
     assert shop.engine.observe().streams(standby)
     (event,) = (e for e in shop.project.events() if e.action == "rebuild")
     assert (event.outcome, event.node) == ("done", standby)
-
-
-@only_local  # the server reports the figures, whatever the runtime
-def test_rebuild_reports_progress_of_base_backup(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
-    fill = "CREATE UNLOGGED TABLE not_cloned AS SELECT repeat('x', 1000) FROM generate_series(1, 100000)"
-    support.sql(shop, primary, fill)  # 110 MB that no base backup has
-    reports: list[str] = []
-    monkeypatch.setattr(rebuilding, "_REPORT_SECONDS", 0.0)
-    rebuilding.Rebuild(support.streaming(shop), standby).run(ignore_event, reports.append)
-    support.sql(shop, primary, "DROP TABLE not_cloned")
-    counts = [[int(word) for word in re.findall(r"\d+", line)] for line in reports]
-    assert counts
-    assert all(done <= total < 100 for done, total in counts), reports
 
 
 def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:

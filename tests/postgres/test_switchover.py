@@ -198,7 +198,7 @@ def test_switchover_rolls_back_if_primary_does_not_stop(shop: Cluster, monkeypat
     with support.connect(shop, old, shop.accounts.application) as session:
         pid = session.info.backend_pid
         freeze(shop, old, pid)
-        assert_rolled_back(shop, lambda _event, _node: None, match="does not exit|did not stop cleanly")
+        assert_rolled_back(shop, lambda _event, _node: None, match="to exit|did not stop cleanly")
 
 
 def freeze(cluster: Cluster, node: str, pid: int) -> None:

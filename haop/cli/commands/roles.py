@@ -169,7 +169,7 @@ def rejoin(
     Examples:
       haop rejoin db1
     """
-    from haop.cli.output.console import OUT, print_json
+    from haop.cli.output.console import OUT, Steps, print_json
     from haop.operations import rejoin as operation
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rejoin {node}")
@@ -178,7 +178,8 @@ def rejoin(
     if not dry_run:
         if plan.rewinds:
             confirm(f"{plan}. Continue?", assume=yes)
-        decision = operation.rejoin(cluster, node, _event_printer())
+        with Steps().step(f"rejoin {node}"):
+            decision = operation.rejoin(cluster, node, _event_printer())
     if as_json:
         print_json(
             {

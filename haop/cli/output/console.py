@@ -23,6 +23,7 @@ from rich.text import Text
 from haop.cli.json_output import print_document
 from haop.model.service import LogLine
 from haop.model.text import escape_controls
+from haop.system.progress import showing_waits
 from haop.system.waiting import meanwhile
 
 
@@ -115,7 +116,8 @@ class Steps:
         done, failed = ("✓", "✗") if live else ("ok", "failed")
         details: deque[str] = deque(maxlen=1)
         try:
-            with self._spinner(title, started, details) if live else self._reminder(title, started, details):
+            shown = self._spinner(title, started, details) if live else self._reminder(title, started, details)
+            with shown, showing_waits(details.append):
                 yield details.append
         except KeyboardInterrupt:
             self._print("interrupted", "yellow", title, started)

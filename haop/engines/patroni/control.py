@@ -258,7 +258,9 @@ class PatroniNodes(Nodes):
                 if status.node(name).service.state is State.STOPPED:
                     raise HaopError(f"{name} has ended", hint=f"haop logs --node {name}")
                 if status.lacks_wal(name):
-                    problem = f"the primary no longer has the WAL that {name} needs"
+                    problem = (
+                        f"the primary no longer has the WAL that {name} needs: it keeps at most max_slot_wal_keep_size"
+                    )
                     raise HaopError(problem, hint=f"clone it again: haop rebuild {name}")
             all_stream = all(status.streams(name) or status.replay_hold(name) for name in nodes)
             if all_stream and not self.lacks_candidate(status):
@@ -275,4 +277,5 @@ class PatroniNodes(Nodes):
             pause=0.1,
             waiting_for=f"{', '.join(sorted(nodes))} to stream",
             hint="haop status, then haop logs --level warning",
+            progress=lambda: self.work(*nodes),
         )

@@ -71,6 +71,7 @@ class Election:
                         pause=0.1,
                         waiting_for="the leader in etcd to answer as primary",
                         hint="haop status, then haop logs",
+                        progress=self._nodes.work_of_all,
                     )
                 continue
             with self._progress.step("read the data of each node"):
@@ -144,6 +145,7 @@ class Election:
                     pause=0.1,
                     waiting_for=f"{name} to create the database",
                     hint="haop logs; if init scripts are still running, haop up waits again",
+                    progress=lambda: nodes.work(name),
                 )
         finally:
             nodes.hosts.write_files(self._services[name])
@@ -215,7 +217,13 @@ class Election:
         try:
             with self._progress.step(f"start {name}, {role}"):
                 self._start(name)  # first: a watcher deletes the key of a container that is not running
-                primary = wait_until(leads, deadline=seconds, pause=0.1, waiting_for=f"{name} to be the primary")
+                primary = wait_until(
+                    leads,
+                    deadline=seconds,
+                    pause=0.1,
+                    waiting_for=f"{name} to be the primary",
+                    progress=lambda: nodes.work(name),
+                )
         except (DeadlineExceeded, NoPrimary) as error:
             if isinstance(error, DeadlineExceeded) and not may_skip:
                 hint = f"it may still be replaying its WAL: haop logs --node {name}, then haop up again; "

@@ -3,6 +3,7 @@
 Until the takeover it is a Patroni standby cluster: its leader replicates from the other cluster's primary.
 """
 
+from functools import partial
 from pathlib import PurePosixPath
 
 from haop.engines.patroni import dynamic_configuration
@@ -22,7 +23,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
-_CLONE_SECONDS = 24 * 3600.0
+_CLONE_SECONDS = 1800.0  # without progress; the checkpoint of the other cluster, with which a clone begins, shows none
 _LAST_BYTES_SECONDS, _TAKE_OVER_SECONDS, _STALLED_SECONDS = 60.0, 60.0, 60.0
 _NO_SOURCE = Endpoint("moved.invalid", 5432)  # a name that never exists (RFC 2606)
 
@@ -60,6 +61,7 @@ def follow(nodes: PatroniNodes, progress: Progress) -> None:
             pause=0.5,
             waiting_for="every node to replicate",
             hint=f"haop -C {root} logs",
+            progress=nodes.work_of_all,
         )
 
 
@@ -99,6 +101,7 @@ def await_final_record(nodes: PatroniNodes, last: Lsn) -> None:
                 deadline=_LAST_BYTES_SECONDS,
                 pause=0.01,
                 waiting_for=f"{node.name} to receive the end of the WAL at {last}",
+                progress=partial(replication.replay_work, connection, node.name),
             )
 
 
@@ -113,6 +116,7 @@ def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
         pause=0.1,
         waiting_for="Patroni to elect a standby leader",
         hint="haop logs",
+        progress=nodes.work_of_all,
     )
     if nodes.observe().primary:
         return  # an earlier call has requested the promotion
@@ -125,6 +129,7 @@ def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
             pause=0.02,
             waiting_for=f"{leader} to be promoted",
             hint=f"haop logs --node {leader}",
+            progress=lambda: nodes.work(leader),
         )
 
 

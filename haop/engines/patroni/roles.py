@@ -213,6 +213,7 @@ def await_primary(nodes: PatroniNodes, name: str) -> None:
         pause=0.05,
         waiting_for=f"{name} to be the primary",
         hint=f"Patroni's reasons: haop logs --node {name}",
+        progress=nodes.work_of_all,
     )
 
 

@@ -1,6 +1,5 @@
 """Bring a cluster up from any state, and verify its replication."""
 
-import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -13,10 +12,11 @@ from haop.engines.streaming import recovery, restart, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.rejoin import rejoin
+from haop.engines.work import MAY_BE_STARTING
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary
 from haop.model.server import Role
 from haop.model.service import Service, ServiceState, State
-from haop.model.status import FULL, ClusterStatus, NoAnswer, Unreachable, no_primary_error
+from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, connected
 from haop.postgres.settings import with_user
@@ -25,7 +25,6 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _START_SECONDS = 300.0
-_MAY_BE_STARTING = {NoAnswer.STARTING, NoAnswer.REFUSED, NoAnswer.LOST}
 _EXITED = {State.STOPPED, State.ABSENT}
 
 _ANSWER_SECONDS = 30.0
@@ -156,6 +155,7 @@ class _Converging:
                 deadline=_START_SECONDS,
                 waiting_for=f"{name} to accept writes",
                 hint=f"haop logs --node {name}",
+                progress=lambda: self.members.work(name),
             )
 
     def rejoin(self, name: str) -> None:
@@ -233,13 +233,15 @@ class _Converging:
         return self.members.role_on_disk(name) is None or self.members.data.rejoining(name)
 
     def await_clones(self, names: tuple[str, ...]) -> None:
-        """Wait until each clone answers or has exited. No deadline: the time depends on the size of the database."""
+        """Wait until each clone answers or has exited."""
         with guard_hold.release(self.members.project, "up"):
             wait_until(
                 lambda: have_started(self.members, names),
-                deadline=math.inf,
+                deadline=REJOIN_SECONDS,
                 pause=0.05,
                 waiting_for=f"{', '.join(names)} to be cloned",
+                hint="haop logs",
+                progress=lambda: self.members.work(*names),
             )
 
     def verify(self) -> None:
@@ -282,6 +284,7 @@ class _Converging:
                     pause=0.05,
                     waiting_for="the primary to accept writes",
                     hint="haop status, then haop logs",
+                    progress=self.members.work_of_all,
                 )
         observed = self.members.observe()
         primaries = observed.primaries
@@ -297,7 +300,7 @@ class _Converging:
         starting = [
             node.name
             for node in observed.nodes
-            if isinstance(node, Unreachable) and node.service.state is State.RUNNING and node.kind in _MAY_BE_STARTING
+            if isinstance(node, Unreachable) and node.service.state is State.RUNNING and node.kind in MAY_BE_STARTING
         ]
         # Read the role once for each node: it changes while a node initialises.
         return bool(observed.primaries) or all(self.members.role_on_disk(name) is Role.STANDBY for name in starting)
@@ -343,6 +346,7 @@ def _start_standbys(members: Members, services: Mapping[str, Service], stopped: 
             deadline=_ANSWER_SECONDS,
             pause=0.05,
             waiting_for=f"{', '.join(standbys)} to answer",
+            progress=lambda: members.work(*standbys),
         )
 
 

@@ -174,7 +174,7 @@ class Rebuild:
         """Rebuild. Returns what the node script decided."""
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
         # The guard would start a stopped node, too.
-        with guard_hold.hold(self._members.project, "rebuild"), progress.step(title) as report:
-            rejoin.Rebuild(self._members, self._node).run(note, report)
+        with guard_hold.hold(self._members.project, "rebuild"), progress.step(title):
+            rejoin.Rebuild(self._members, self._node).run(note)
             sync_standbys.restore(self._members)
         return self._members.last_decision(self._node, begun)

@@ -74,6 +74,7 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
             pause=0.05,
             waiting_for=f"{', '.join(sorted(names))} to stream",
             hint="haop status, then haop logs --level warning",
+            progress=lambda: members.work(*names),
         )
 
 
@@ -110,12 +111,18 @@ def _exit_message(members: Members, name: str) -> str:
     status = members.observe()
     others = (n.name for n in status.nodes if n.name != name and not n.service.fenced)
     gone = () if status.primaries else [other for other in others if members.role_on_disk(other) is Role.PRIMARY]
-    return exit_message(members.runtime, name, gone)
+    return exit_message(members.runtime, name, gone) + lost_slot_remark(members, status, name)
+
+
+def lost_slot_remark(members: Members, status: ClusterStatus, name: str) -> str:
+    """The end of a message about a node that exited. A clone whose slot is lost only logs a broken connection."""
+    slot = status.slot(members.spec.node(name).slot)
+    return f"; {wal_removed(name)}" if slot and slot.wal_status == "lost" else ""
 
 
 def wal_removed(name: str) -> str:
     """The message for a standby whose slot is lost."""
-    return f"the primary no longer has the WAL that {name} needs"
+    return f"the primary no longer has the WAL that {name} needs: it keeps at most max_slot_wal_keep_size"
 
 
 def upstream_from_files(members: Members, name: str) -> str | None:

@@ -3,6 +3,7 @@
 Also the service definition of a node, the reading of its log, and its clean shutdown.
 """
 
+import math
 import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -218,6 +219,7 @@ class Members(Nodes):
             pause=0.004,
             waiting_for=f"{name} to end recovery",
             hint=f"haop logs --node {name}",
+            progress=lambda: replication.replay_work(connection, name),
         )
 
     def repoint(self, standby: str, primary: str) -> None:
@@ -414,7 +416,7 @@ def stopped(
     Args:
         members: of the cluster.
         name: of the node.
-        seconds: the timeout of the shutdown.
+        seconds: how long the shutdown may make no progress.
         may_kill: called with the position of the shutdown checkpoint; whether the server may be killed now.
         is_dead: whether the server has certainly exited; then the runtime's slower confirmation is not awaited.
 
@@ -440,7 +442,7 @@ def stopped(
                 final_since = SYSTEM_CLOCK.monotonic()
             return final_since is not None and SYSTEM_CLOCK.monotonic() - final_since > _ARCHIVE_SECONDS
 
-        wait_until(is_done, deadline=seconds + 30, pause=0.01, waiting_for=f"{name} to stop")
+        wait_until(is_done, deadline=math.inf, pause=0.01, waiting_for=f"{name} to stop")  # `stopping` has the deadline
         killed = not dead and not stopping.done()
         if killed:
             members.runtime.kill(name)

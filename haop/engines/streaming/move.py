@@ -49,6 +49,7 @@ def follow(members: Members, progress: Progress) -> None:
             pause=0.2,
             waiting_for=f"{name} to replicate",
             hint=f"haop logs --node {name}",
+            progress=lambda: members.work(name),
         )
 
 
@@ -74,6 +75,7 @@ def await_final_record(members: Members, last: Lsn) -> None:
             deadline=_LAST_BYTES_SECONDS,
             pause=0.01,
             waiting_for=f"{name} to receive the end of the WAL at {last}",
+            progress=lambda: replication.replay_work(connection, name),
         )
 
 
@@ -89,6 +91,7 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
             pause=0.2,
             waiting_for="a node to start",
             hint="haop status, then haop logs",
+            progress=members.work_of_all,
         )
         if members.observe().primary:
             return  # it had not followed the other cluster yet

@@ -80,7 +80,13 @@ def _undo_fault(members: Members, name: str) -> None:
     members.runtime.reconnect(name)
     members.runtime.resume(name)
     with suppress(DeadlineExceeded):  # the node has another problem
-        wait_until(answered_or_exited, deadline=_ANSWER_SECONDS, pause=0.05, waiting_for=f"{name} to answer or to end")
+        wait_until(
+            answered_or_exited,
+            deadline=_ANSWER_SECONDS,
+            pause=0.05,
+            waiting_for=f"{name} to answer or to end",
+            progress=lambda: members.work(name),
+        )
 
 
 def reinstate(members: Members, name: str) -> None:
@@ -103,6 +109,7 @@ def reinstate(members: Members, name: str) -> None:
         pause=0.05,
         waiting_for=f"{name} to accept writes again",
         hint=f"haop logs --node {name}",
+        progress=lambda: members.work(name),
     )
     members.promotions.settle(name)
 

@@ -1,31 +1,26 @@
 """Makes a node a standby of the primary: by a rewind (rejoin), or by a new clone (rebuild)."""
 
-import math
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Rejoining
-from haop.engines.streaming.following import await_streaming, restart_as_standby, wal_removed
+from haop.engines.streaming.following import await_streaming, lost_slot_remark, restart_as_standby, wal_removed
 from haop.engines.streaming.members import Members
-from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.errors import HaopError, Refused
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import guard_hold
-from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = _FOLLOW_SECONDS = 300.0
 _EXITED = {State.STOPPED, State.ABSENT}
-_REPORT_SECONDS = 1.0
 
 
 def rejoin(members: Members, node: str, note: EventCallback) -> None:
     """Follow the primary if possible, else rewind: the node script decides. Completes a rebuild that was begun."""
     if members.data.rebuilding(node):
-        Rebuild(members, node).run(note, lambda _: None)
+        Rebuild(members, node).run(note)
         return
     status = members.observe()
     primary = members.primary_for(status, node)
@@ -76,6 +71,7 @@ def _restart(members: Members, status: ClusterStatus, node: str) -> None:
         pause=0.05,
         waiting_for=f"{node} to answer or to end",
         hint=f"haop logs --node {node}",
+        progress=lambda: members.work(node),
     )
     if (service := status.node(node).service).state is State.STOPPED and not service.needs_rebuild:
         restart_as_standby(members, status, node)
@@ -122,12 +118,8 @@ class Rebuild:
         self._runtime = members.runtime
         self._node = node
 
-    def run(self, note: EventCallback, report: Callable[[str], None]) -> None:
-        """Clone, however long that takes, then wait until the node streams.
-
-        Args:
-            note: called with each event.
-            report: called with the progress of the clone, about once a second.
+    def run(self, note: EventCallback) -> None:
+        """Clone, as long as that makes progress, then wait until the node streams.
 
         Raises:
             Refused: the node is the primary.
@@ -145,13 +137,14 @@ class Rebuild:
             self._runtime.start(self._members.services()[self._node])
             note(f"clones {primary}", self._node)
             with guard_hold.release(self._members.project, "rebuild"):  # the clone may take hours
-                self._await_clone(primary, report)
+                self._await_clone()
                 wait_until(
                     self._answers,
                     deadline=_ANSWER_SECONDS,
                     pause=0.05,
                     waiting_for=f"{self._node} to answer",
                     hint=f"haop logs --node {self._node}",
+                    progress=lambda: self._members.work(self._node),
                 )
         note("cloned", self._node)
         self._runtime.start(self._members.services()[self._node])  # from now on Docker may restart it
@@ -178,18 +171,19 @@ class Rebuild:
                 self._runtime.start(self._members.services()[self._node])
             raise
 
-    def _await_clone(self, primary: str, report: Callable[[str], None]) -> None:
-        reported_at = -math.inf
-
+    def _await_clone(self) -> None:
         def is_complete() -> bool:
-            nonlocal reported_at
             self._require_running()
-            if (now := SYSTEM_CLOCK.monotonic()) > reported_at + _REPORT_SECONDS:
-                reported_at = now
-                self._report_progress(primary, report)
             return not self._members.data.rebuilding(self._node)
 
-        wait_until(is_complete, deadline=math.inf, pause=0.05, waiting_for=f"{self._node} to be cloned")
+        wait_until(
+            is_complete,
+            deadline=REJOIN_SECONDS,
+            pause=0.05,
+            waiting_for=f"{self._node} to be cloned",
+            hint=f"haop logs --node {self._node}",
+            progress=lambda: self._members.work(self._node),
+        )
 
     def _answers(self) -> bool:
         """Call after the marker is gone: the node script also restores the old marker before it exits with an error."""
@@ -198,17 +192,8 @@ class Rebuild:
 
     def _require_running(self) -> None:
         if self._runtime.state(self._node).state in _EXITED:
+            remark = lost_slot_remark(self._members, self._members.observe(), self._node)
             raise HaopError(
-                f"rebuild of {self._node} failed: {self._members.exit_reason(self._node)}",
+                f"rebuild of {self._node} failed: {self._members.exit_reason(self._node)}{remark}",
                 hint=f"fix the cause, then run: haop rebuild {self._node}",
             )
-
-    def _report_progress(self, primary: str, report: Callable[[str], None]) -> None:
-        """Ignores a primary that does not answer: then the clone fails by itself."""
-        with (
-            suppress(ConnectionFailed),
-            connected(self._runtime.endpoint(primary), self._members.accounts.admin) as connection,
-        ):
-            if backup := replication.base_backup(connection, self._node):
-                streamed, total = (f"{count / 2**20:.0f} MB" for count in backup)
-                report(f"{streamed} of about {total}")

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 
+from haop.engines import work
 from haop.engines.base import REJOIN_SECONDS, EventCallback, ignore_event
 from haop.engines.nodes import verify_replay
 from haop.engines.streaming.following import await_streaming
@@ -13,7 +14,6 @@ from haop.model.service import State
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus, Reachable, no_primary_error
 from haop.postgres import settings
-from haop.postgres.connection import connected
 from haop.project.audit import record
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -140,8 +140,7 @@ def _restart(members: Members, name: str, progress: Progress, note: EventCallbac
         return
     with progress.step(f"restart {name}, the primary"):
         if isinstance(node, Reachable):
-            with connected(node.endpoint, members.accounts.admin, answer_seconds=300) as connection:
-                connection.execute("CHECKPOINT")  # makes the shutdown checkpoint quick
+            work.checkpoint(members.runtime, name, members.accounts.admin)
         note("stopping", name)
         _stop_and_start(members, name, progress)
         wait_until(
@@ -150,6 +149,7 @@ def _restart(members: Members, name: str, progress: Progress, note: EventCallbac
             pause=0.02,
             waiting_for=f"{name} to accept writes",
             hint=f"haop logs --node {name}",
+            progress=lambda: members.work(name),
         )
         followers = frozenset(standby.name for standby in observed.standbys if observed.streams(standby.name))
         await_streaming(members, followers, REJOIN_SECONDS)

@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cached_property, partial
 
+from haop.engines import work
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Switch, ignore_event
 from haop.engines.nodes import choose
 from haop.engines.streaming import promotions, recovery, sync_standbys
@@ -15,7 +16,6 @@ from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import intent
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -89,16 +89,14 @@ class Switchover:
         Raises:
             DeadlineExceeded: the standby does not catch up.
         """
-        with connected(
-            self._runtime.endpoint(self.plan.old), self._members.accounts.admin, answer_seconds=300
-        ) as primary:
-            primary.execute("CHECKPOINT")
+        work.checkpoint(self._runtime, self.plan.old, self._members.accounts.admin)
         wait_until(
             self._has_almost_caught_up,
             deadline=CATCH_UP_SECONDS,
             pause=0.05,
             waiting_for=f"{self.plan.new} to catch up with {self.plan.old}",
             hint="replay on the standby may be paused, delayed, or blocked by a long query",
+            progress=lambda: work.of_lagging(self._members.observe(), [self.plan.new]),
         )
 
     def hand_over(self) -> None:
@@ -162,7 +160,9 @@ class Switchover:
     def _last_record(self) -> Lsn:
         """The position of the shutdown checkpoint, the primary's last WAL record."""
         if (last := shutdown_checkpoint(self._members, self.plan.old)) is None:
-            raise HaopError(f"{self.plan.old} did not stop cleanly within {_STOP_SECONDS} s and was killed")
+            raise HaopError(
+                f"{self.plan.old} did not stop cleanly, and was killed after {_STOP_SECONDS} s without progress"
+            )
         return last
 
     def _roll_back(self) -> str:

@@ -307,9 +307,10 @@ class ComposeRuntime(Runtime):
         found = self.stack.containers.inspect(name)
         if found and found["State"]["Running"]:  # also true while Docker waits to restart it
             self.resume(name)
-            if not is_node(self._spec, name):  # a sidecar that ignores the signal; nothing is lost
-                seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
-            self.stack.containers.stop(name, seconds, repeat_signal=is_node(self._spec, name))
+            if is_node(self._spec, name):
+                self.stack.containers.stop(name, seconds, repeat_signal=True, progress=lambda: self.work(name))
+            else:  # a sidecar may ignore the signal; nothing is lost
+                self.stack.containers.stop(name, min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS))
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""

@@ -283,7 +283,9 @@ class HostsRuntime(Runtime):
         containers = self._stack(name).containers
         if (found := containers.inspect(_service(name))) and found["State"]["Running"]:
             self.resume(name)
-            containers.stop(_service(name), min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS))
+            seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
+            is_node = any(node.name == name for node in self._spec.nodes)
+            containers.stop(_service(name), seconds, progress=(lambda: self.work(name)) if is_node else None)
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""

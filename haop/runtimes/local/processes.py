@@ -22,6 +22,7 @@ import psutil
 
 from haop.errors import HaopError
 from haop.model.service import ENDED, Exit
+from haop.runtimes import work
 from haop.system import pids, private_files
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.pids import HAS_PROC, alive, identity, paused
@@ -107,6 +108,21 @@ def all_paused(process: psutil.Process) -> bool:
     with suppress(psutil.NoSuchProcess):
         return paused(process) and all(child.status() in still for child in process.children())
     return False
+
+
+def family(process: psutil.Process) -> Iterator[work.Process]:
+    """A process and all its children. Only Linux counts the bytes of each."""
+    with suppress(psutil.NoSuchProcess):
+        for member in (process, *process.children(recursive=True)):
+            with suppress(psutil.Error):
+                counters = member.io_counters() if HAS_PROC else None
+                yield work.Process(
+                    pid=member.pid,
+                    title=" ".join(member.cmdline()),
+                    read=getattr(counters, "read_chars", 0),
+                    written=getattr(counters, "write_chars", 0),
+                    waits_for_disk=member.status() == psutil.STATUS_DISK_SLEEP,
+                )
 
 
 def freeze(process: psutil.Process, name: str) -> None:

@@ -21,13 +21,14 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import DiskFacts, Gap
 from haop.model.service import Endpoint, Exit, Job, Kind, LogLine, Service, ServiceState, State
 from haop.postgres import binaries
-from haop.runtimes import fence_marker
+from haop.runtimes import fence_marker, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.runtimes.local import logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
 from haop.system import pids
 from haop.system.privileges import RunAs
 from haop.system.programs import run, spawn, stream
+from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
 _HOST = "127.0.0.1"
@@ -247,14 +248,28 @@ class LocalRuntime(Runtime):
             deadline=seconds,
             waiting_for=f"the rewind of {name}",
             hint=f"haop logs --node {name}",
+            progress=lambda: self.work(name),
         )
         with suppress(psutil.NoSuchProcess):
             if process.name() == processes.SERVER:
                 process.send_signal(signal.SIGINT)
-                processes.await_exit([process], seconds=seconds)
+                wait_until(
+                    lambda: not pids.alive(process),
+                    deadline=seconds,
+                    pause=0.001,
+                    waiting_for=f"process {process.pid} of {name} to exit",
+                    hint="check the disks: a disk or network file system may hang",
+                    progress=lambda: self.work(name),
+                )
             else:
                 processes.kill(process)  # the node script is still cloning or searching for a primary
         self._await_log(name)
+
+    def work(self, name: str) -> Sequence[Work]:
+        if not (process := self.data.process(name)):
+            return ()
+        meminfo = Path("/proc/meminfo").read_text(encoding="ascii") if pids.HAS_PROC else ""
+        return work.of_processes(name, processes.family(process), meminfo)
 
     def kill(self, name: str) -> None:
         """Kill the postmaster and all its children with SIGKILL."""

@@ -1,0 +1,57 @@
+"""The progress of what an engine waits for: a node that starts, a standby that catches up, a checkpoint."""
+
+from collections.abc import Iterable, Iterator
+
+from haop.model.server import Role
+from haop.model.service import State
+from haop.model.status import ClusterStatus, NoAnswer, Reachable
+from haop.model.text import size
+from haop.postgres.connection import Login, connected
+from haop.runtimes.base import Runtime
+from haop.system.progress import Work
+from haop.system.waiting import NO_LIMIT_SECONDS, wait_for_call
+
+MAY_BE_STARTING = frozenset({NoAnswer.STARTING, NoAnswer.REFUSED, NoAnswer.LOST})
+_CHECKPOINT_SECONDS = 300.0
+
+
+def of_starting(runtime: Runtime, status: ClusterStatus, names: Iterable[str]) -> Iterator[Work]:
+    """The work of those of these nodes that neither accept writes nor stream yet.
+
+    A server that is up, but out of haop's reach, has work for ever; so has a standby of such a primary.
+    """
+    for node in map(status.node, names):
+        if not isinstance(node, Reachable):
+            if node.service.state is State.RUNNING and node.kind in MAY_BE_STARTING:
+                yield from runtime.work(node.name)
+        elif _is_catching_up(status, node):
+            end, replayed = node.server.wal_end, node.server.lsn
+            yield Work(f"replay of {node.name}", end.position + replayed.position, f"at {replayed} of {end}")
+
+
+def of_lagging(status: ClusterStatus, names: Iterable[str]) -> Iterator[Work]:
+    """Only a lag that shrinks is progress: a standby may replay for ever, and never catch up with a busy primary."""
+    for node in map(status.node, names):
+        if isinstance(node, Reachable) and (lag := status.lag_bytes(node)):
+            yield Work(f"lag of {node.name}", -lag, size(lag))
+
+
+def checkpoint(runtime: Runtime, name: str, admin: Login) -> None:
+    """Write a checkpoint, which makes a shutdown quick.
+
+    Raises:
+        HaopError: the server does not answer, or has stopped writing.
+    """
+
+    def write() -> None:
+        with connected(runtime.endpoint(name), admin, answer_seconds=NO_LIMIT_SECONDS) as connection:
+            connection.execute("CHECKPOINT")
+
+    wait_for_call(
+        write, deadline=_CHECKPOINT_SECONDS, waiting_for=f"a checkpoint of {name}", progress=lambda: runtime.work(name)
+    )
+
+
+def _is_catching_up(status: ClusterStatus, node: Reachable) -> bool:
+    streams = status.streams(node.name) if status.primary else node.server.receiver == "streaming"
+    return node.server.role is Role.STANDBY and not streams
