@@ -10,6 +10,8 @@ standby on loopback, and the same independent clients (`clients.py`).
     hang         SIGSTOP to the whole node (`docker pause`); it resumes once the new primary has acknowledged writes
     cut          the primary sends no WAL for a second but keeps acknowledging commits; then it is killed
 
+There are two sizes: an empty database, and that of `real_size.py`, which has the cells `switchover` and `kill`.
+
 The guard belongs to the machine, not to a node, so it survives. A repetition counts for haop only if the guard
 promoted. Between repetitions each side restores redundancy in its own way: the agent is restarted (Patroni,
 pg_auto_failover), the node is rejoined manually (repmgr), or no action is needed (haop). A failed repetition is printed
@@ -26,15 +28,18 @@ import shutil
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 import psutil
 
-from benchmarks import gaps, side
-from benchmarks.failover_table import Run, print_tables, record_figures
+from benchmarks import gaps, real_size, side
+from benchmarks.failover_table import Run, parsed_run, print_tables, record_figures
+from benchmarks.figures import SIDES
 from benchmarks.haop_side import MAJOR, haop_side
 from benchmarks.peer_pgaf import pgaf_side
 from benchmarks.peers import patroni_side, repmgr_side
@@ -44,6 +49,8 @@ from haop.postgres.binaries import installation
 from tests import support
 
 CELLS = ("switchover", "stop", "kill", "hang", "cut")
+SIZES = {"empty": 0, "real": real_size.MEGABYTES}
+NAMES = dict(zip(("local", "compose", "repmgr", "pgaf", "patroni"), SIDES, strict=True))
 PACKAGES = {
     "etcd-server": "/usr/bin/etcd",
     f"postgresql-{MAJOR}-repmgr": f"/usr/lib/postgresql/{MAJOR}/bin/repmgr",
@@ -62,38 +69,46 @@ _MOST_FAILURES = 3
 Opener = Callable[[Path], AbstractContextManager[Side]]
 
 
-def sides() -> dict[str, Opener]:
+def sides(*, real: bool) -> dict[str, Opener]:
     """For each side, the function that starts its cluster in a folder."""
     bindir = installation(MAJOR).bindir
+    ours, theirs = (real_size.SETTINGS, real_size.PEER_SETTINGS) if real else ({}, {})
     return {
-        "patroni": partial(patroni_side, bindir),
-        "pgaf": partial(pgaf_side, bindir),
-        "repmgr": partial(repmgr_side, bindir),
-        "local": partial(haop_side, "local"),
-        "compose": partial(haop_side, "compose"),
+        "patroni": partial(patroni_side, bindir, theirs),
+        "pgaf": partial(pgaf_side, bindir, theirs),
+        "repmgr": partial(repmgr_side, bindir, theirs),
+        "local": partial(haop_side, "local", settings=ours),
+        "compose": partial(haop_side, "compose", settings=ours),
     }
 
 
 def main() -> None:
-    """Repeat each fault on each side, save each result at once, and print the table at the end."""
-    openers = sides()
+    """Repeat each fault on each side, save each result at once, and print the tables at the end."""
     parser = argparse.ArgumentParser()
     parser.add_argument("runs", nargs="?", type=int, default=10)
-    parser.add_argument("--sides", nargs="+", choices=openers, default=list(openers))
+    parser.add_argument("--sides", nargs="+", choices=NAMES, default=list(NAMES))
     parser.add_argument("--cells", nargs="+", choices=CELLS, default=list(CELLS))
-    parser.add_argument("--into", type=Path, help="append to this file, a line of JSON each; what is there counts, too")
+    parser.add_argument("--sizes", nargs="+", choices=SIZES, default=list(SIZES))
+    parser.add_argument("--into", type=Path, help="a line of JSON for each repetition; those in it are not run again")
     options = parser.parse_args()
+    if options.sizes == ["real"] and set(options.cells).isdisjoint(real_size.CELLS):
+        parser.error(f"the real size has only the cells {' and '.join(real_size.CELLS)}")
     runs = load_runs(options.into) if options.into else []
+    if "real" in options.sizes:
+        real_size.require_room()
     install()
-    begun = time.monotonic()
-    cells, abandoned = [cell for _ in range(options.runs) for cell in options.cells], []
-    for name in options.sides:
-        found = measured(name, openers[name], cells, options.into)
-        if len(found) < len(cells):
-            abandoned.append(f"{name} after {len(found)} of {len(cells)} repetitions")
+    begun, abandoned = time.monotonic(), []
+    for size, name in product(options.sizes, options.sides):
+        cells = [cell for cell in options.cells if size == "empty" or cell in real_size.CELLS]
+        done = Counter(run.cell for run in runs if (run.side, run.megabytes) == (NAMES[name], SIZES[size]))
+        missing = [cell for number in range(options.runs) for cell in cells if number >= done[cell]]
+        found = measured(name, missing, options.into, real=size == "real")
+        if len(found) < len(missing):
+            abandoned.append(f"{name}, {size}, after {len(found)} of {len(missing)} repetitions")
         runs += found
     print_tables(runs)
-    record_figures(runs)
+    if real_size.MEGABYTES == real_size.FULL_MEGABYTES:
+        record_figures(runs)
     print(f"\n{(time.monotonic() - begun) / 60:.0f} minutes, {options.runs} repetitions of each cell")
     if abandoned:
         raise SystemExit(f"given up: {', '.join(abandoned)}")
@@ -109,8 +124,7 @@ def load_runs(path: Path) -> list[Run]:
     """Load the repetitions of an interrupted run. Creates the file first, so that a wrong path fails early."""
     try:
         path.open("a").close()
-        rows = [json.loads(line) for line in path.read_text().splitlines()]
-        return [Run(**{**row, "seen": gaps.ClientFigures(*row["seen"]) if row["seen"] else None}) for row in rows]
+        return [parsed_run(json.loads(line)) for line in path.read_text().splitlines()]
     except OSError as error:
         raise SystemExit(f"cannot use {path}: {error.strerror}; give --into another file") from None
     except (ValueError, TypeError, KeyError):
@@ -127,7 +141,7 @@ def install() -> None:
         subprocess.run(argv, check=True, stdout=sys.stderr, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
 
 
-def measured(name: str, opener: Opener, cells: Sequence[str], into: Path | None) -> list[Run]:
+def measured(name: str, cells: Sequence[str], into: Path | None, *, real: bool) -> list[Run]:
     """Run one repetition for each of `cells`, on as few clusters as possible, and append each to `into`."""
     found: list[Run] = []
     failures = 0
@@ -135,9 +149,11 @@ def measured(name: str, opener: Opener, cells: Sequence[str], into: Path | None)
         with support.folder() as folder:
             (folder / "cluster").mkdir(mode=0o755)
             try:
-                with opener(folder / "cluster") as one:
+                with sides(real=real)[name](folder / "cluster") as one:
+                    if real:
+                        real_size.fill(one)
                     for cell in cells[len(found) :]:
-                        run = repeat(one, cell, first=_NUMBERS * (len(found) + 1))
+                        run = repeat(one, cell, first=_NUMBERS * (len(found) + 1), real=real)
                         found.append(run)
                         if into:
                             save_run(run, into)
@@ -151,19 +167,63 @@ def measured(name: str, opener: Opener, cells: Sequence[str], into: Path | None)
     return found
 
 
-def repeat(one: Side, cell: str, first: int) -> Run:
+def repeat(one: Side, cell: str, first: int, *, real: bool) -> Run:
     """Run one repetition; a failure is returned as a result with its reason."""
     try:
-        return once(one, cell, first)
+        run = at_real_size(one, cell, first) if real else once(one, cell, first)
     except (HaopError, psutil.Error, OSError) as error:
-        return Run(one.name, one.version, cell, failed=str(getattr(error, "message", error)))
+        run = Run(one.name, one.version, cell, failed=str(getattr(error, "message", error)))
+    return run._replace(megabytes=real_size.MEGABYTES if real else 0)
+
+
+def at_real_size(one: Side, cell: str, first: int) -> Run:
+    """As `once`, but the load and the clients go on until both redundancy and throughput are back."""
+    # A look at the nodes is two logins, which would take a tenth of the machine at the usual pace.
+    await_ready = partial(one.await_ready, real_size.PATIENCE_SECONDS, pause=0.5)
+    old = await_ready()
+    [new] = one.nodes.keys() - {old}
+    side.make_table(one, old)
+    with (
+        real_size.load(one, old) as load,
+        gaps.clients(one.nodes, one.application, old, first, direct=False) as ledger,
+    ):
+        load.await_checkpoint()
+        fault_at, wall = time.monotonic(), time.time()
+        if cell == "switchover":
+            one.switchover(new)
+        else:
+            one.kill(old)
+        command = time.monotonic() - fault_at
+        promoted_at = ledger.await_first(gaps.WRITER, one.nodes[new].port, seconds=RECOVERY_SECONDS)
+        begun = fault_at if one.rejoins_itself else time.monotonic()
+        if cell == "kill":
+            one.rejoin(old, new)
+        if await_ready() != new:
+            raise Refused(f"{old} was primary in the end, after {new} had acknowledged writes")
+        redundant = time.monotonic() - begun
+        last = max(each.ended for each in ledger.acknowledged(gaps.WRITER) if each.port == one.nodes[old].port)
+        throughput = load.await_throughput(since=last)
+    seen = gaps.client_figures(ledger, side.survivors(one, new), one.nodes[old].port, promoted_at)
+    warm_up = one.warm_up_seconds if cell == "switchover" else 0.0
+    return Run(
+        one.name,
+        one.version,
+        cell,
+        seen=seen,
+        command=command - warm_up,
+        redundant=redundant,
+        account={} if cell == "switchover" else dict(one.failover_phases(wall)),
+        after_fault=seen.first_after - fault_at,
+        throughput=throughput,
+        warm_up=warm_up,
+    )
 
 
 def once(one: Side, cell: str, first: int) -> Run:
     old = one.await_ready(REDUNDANCY_SECONDS)
     [new] = one.nodes.keys() - {old}
     side.make_table(one, old)
-    with gaps.clients(one.nodes, one.application, old, first) as ledger:
+    with gaps.clients(one.nodes, one.application, old, first, direct=True) as ledger:
         time.sleep(WARM_UP_SECONDS)
         fault_at, wall = time.monotonic(), time.time()
         hung, ended = [], None

@@ -4,13 +4,14 @@ import platform
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import psutil
 
-from benchmarks.figures import TABLES, Cell, record
+from benchmarks.figures import TABLES, Cell, markdown, record
 from benchmarks.gaps import ClientFigures
 from benchmarks.haop_side import MAJOR
+from benchmarks.real_size import CELLS, FULL_MEGABYTES, Throughput
 from haop.postgres.binaries import installation
 from haop.system import programs
 
@@ -28,6 +29,9 @@ class Run(NamedTuple):
     after_fault: float | None = None
     redundant: float | None = None  # until a standby streams: from the start of the old node, or from the fault
     account: Mapping[str, float] = MappingProxyType({})  # seconds from the fault to each phase
+    megabytes: int = 0  # of the database; the rest is measured only at real size
+    throughput: Throughput | None = None
+    warm_up: float = 0.0  # of the standby's cache; not part of `command`
 
     @property
     def line(self) -> str:
@@ -39,6 +43,8 @@ class Run(NamedTuple):
             f"  {self.side:28}{self.cell:11} gap {seen.write_gap:6.3f} s, reads {seen.read_gap:.3f} and "
             f"{seen.standby_read_gap:.3f} s, lost {seen.lost} of {seen.acknowledged}, late {seen.late}, "
             f"command {self.command:.2f} s, redundant {self.redundant:.1f} s"
+            + (f", warm-up {self.warm_up:.2f} s" if self.warm_up else "")
+            + (_throughput_text(self.throughput) if self.throughput else "")
             + "".join(f", {word} {seconds:.3f}" for word, seconds in self.account.items())
         )
 
@@ -46,12 +52,34 @@ class Run(NamedTuple):
 Figure = Callable[[Run], float | None]
 
 
+def parsed_run(row: Mapping[str, Any]) -> Run:
+    """A repetition from its JSON."""
+    run = Run(**row)
+    return run._replace(
+        seen=run.seen and ClientFigures(*run.seen), throughput=run.throughput and Throughput(*run.throughput)
+    )
+
+
 def print_tables(runs: Sequence[Run]) -> None:
-    """Print all tables, the hardware and the versions."""
+    """Print the hardware, the versions, and the tables of each size."""
+    print("\n" + machine(runs))
+    for megabytes in sorted({run.megabytes for run in runs}):
+        (_print_real if megabytes else _print_empty)([run for run in runs if run.megabytes == megabytes])
+
+
+def _print_real(runs: Sequence[Run]) -> None:
+    of = {name: [run for run in runs if run.side == name] for name in dict.fromkeys(run.side for run in runs)}
+    figures = {name: _real_figures(those) for name, those in of.items()}
+    rows = {row: {name: each[row] for name, each in figures.items() if row in each} for row in TABLES["real"].rows}
+    print(f"\n{runs[0].megabytes} MB under load.\n\n{markdown('real', rows)}", end="")
+    _print_failures(runs)
+    _print_phases(of)
+
+
+def _print_empty(runs: Sequence[Run]) -> None:
     names = list(dict.fromkeys(run.side for run in runs))
     of = {name: [run for run in runs if run.side == name] for name in names}
-    print("\n" + machine(runs) + "\n")
-    print("Seconds: median (slowest).\n")
+    print("\nAn empty database. Seconds: median (slowest).\n")
     _head(names)
     for cell, label in (
         ("switchover", "planned switchover"),
@@ -84,19 +112,42 @@ def print_tables(runs: Sequence[Run]) -> None:
     _counts("all others: acknowledged, lost", names, of, {"switchover", "stop"}, lambda seen: seen.lost)
     failed = {name: f"{sum(bool(run.failed) for run in of[name])} of {len(of[name])}" for name in names}
     print("| repetitions that failed | " + " | ".join(failed.values()) + " |")
+    _print_failures(runs)
+    _print_phases(of)
+
+
+def _print_failures(runs: Sequence[Run]) -> None:
     for each in runs:
         if each.failed:
             print(f"- {each.side}, {each.cell}: {each.failed}")
-    _print_phases(of)
 
 
 def record_figures(runs: Sequence[Run]) -> None:
     """Record each side's figures for README.md; a cell that did not run keeps its figure."""
     for name in dict.fromkeys(run.side for run in runs):
-        found = _figures([run for run in runs if run.side == name])
-        for table in ("failover", "saturated"):
-            cells = {row: cell for row, cell in found.items() if row in TABLES[table].rows}
-            record(table, name, cells, saturated=table == "saturated")
+        if empty := [run for run in runs if (run.side, run.megabytes) == (name, 0)]:
+            for table in ("failover", "saturated"):
+                cells = {row: cell for row, cell in _figures(empty).items() if row in TABLES[table].rows}
+                record(table, name, cells, saturated=table == "saturated")
+        if real := [run for run in runs if (run.side, run.megabytes) == (name, FULL_MEGABYTES)]:
+            record("real", name, _real_figures(real))
+
+
+def _real_figures(runs: Sequence[Run]) -> dict[str, Cell]:
+    figures = {row: cell for row, cell in _figures(runs).items() if row in TABLES["real"].rows}
+    done = [run for run in runs if run.throughput]
+    seconds = {f"back-{cell}": [run.throughput.back_after for run in _runs(done, {cell})] for cell in CELLS}
+    seconds["warm-up"] = [run.warm_up for run in done if run.warm_up]
+    figures |= {row: (statistics.median(each), max(each)) for row, each in seconds.items() if each}
+    if done:
+        figures["rate"] = (statistics.median(run.throughput.before for run in done),)
+        figures["not-back"] = (sum(not run.throughput.is_back for run in done), len(done))
+    return figures
+
+
+def _throughput_text(throughput: Throughput) -> str:
+    before, seconds, is_back = throughput
+    return f", {before:.0f} tps {'back' if is_back else 'NOT back'} after {seconds:.1f} s"
 
 
 def _figures(runs: Sequence[Run]) -> dict[str, Cell]:

@@ -26,7 +26,7 @@ class Table(NamedTuple):
 
 
 _SECONDS, _SHARE, _RANGE = "{:.2f} ({:.2f})", "{:,} of {:,}", "{:.1f} ({:.1f} to {:.1f})"
-_SIDES = {
+SIDES = {
     "haop, local processes": "haop, processes",
     "haop, Compose": "haop, Compose",
     "repmgr tuned": "repmgr",
@@ -50,10 +50,33 @@ _FAILOVER = {
 _FAULTS = ("switchover", "stop", "kill", "crash", "pause", "host-down", "partition", "partition-peers", "standby")
 _POOLED = "{:,.0f} errors, {:.2f} s ({:.2f})"
 TABLES = {
-    "failover": Table("seconds: median (slowest)", _SIDES, _FAILOVER),
+    "failover": Table("seconds: median (slowest)", SIDES, _FAILOVER),
+    "real": Table(
+        "seconds: median (slowest)",
+        SIDES,
+        {
+            "rate": ("transactions a second before the fault", "{:,.0f}"),
+            **{key: _FAILOVER[key] for key in ("switchover", "kill", "command")},
+            "warm-up": ("before it, the warm-up of the standby's cache", "{:.1f} ({:.1f})"),
+            "redundancy": _FAILOVER["redundancy"],
+            "back-switchover": ("throughput is back at 90 %: planned switchover", "{:.1f} ({:.1f})"),
+            "back-kill": ("the same: SIGKILL", "{:.1f} ({:.1f})"),
+            "not-back": ("repetitions in which it was not back, counted with the time watched", _SHARE),
+            "lost": ("acknowledged writes lost", _SHARE),
+            "failed": _FAILOVER["failed"],
+        },
+    ),
+    "series": Table(
+        "50 kills of one cluster",
+        dict(list(SIDES.items())[:3]),
+        {
+            "redundancy": ("a standby streams again: median of the first five; of the last five", "{:.1f} s; {:.1f} s"),
+            "wal": ("the larger `pg_wal`: after the 5th; after the 50th", "{:,.0f} MiB; {:,.0f} MiB"),
+        },
+    ),
     "saturated": Table(
         "seconds: median (slowest)",
-        _SIDES,
+        SIDES,
         {
             **{key: _FAILOVER[key] for key in ("switchover", "kill", "hang", "command", "reads")},
             "redundancy": (_FAILOVER["redundancy"][0], "{:.0f} ({:.0f})"),
@@ -147,13 +170,18 @@ def record(table: str, column: str, cells: Mapping[str, Cell], *, saturated: boo
 
 
 def page() -> str:
-    """README.md with regenerated tables; a comment in the first cell of a table has its name."""
+    """README.md with regenerated tables; a comment in the first cell of a table has its name.
+
+    Of a table without figures only that comment is there.
+    """
     figures = json.loads(FIGURES.read_text())
-    tables = re.compile(r"^\| <!-- (\w+) -->.*\n(?:\|.*\n)*", re.MULTILINE)
-    return tables.sub(lambda found: _markdown(found[1], figures[found[1]]), PAGE.read_text())
+    tables = re.compile(r"^(?:\| )?<!-- (\w+) -->.*\n(?:\|.*\n)*", re.MULTILINE)
+    return tables.sub(lambda found: markdown(found[1], figures[found[1]]), PAGE.read_text())
 
 
-def _markdown(name: str, figures: Mapping[str, Mapping[str, Sequence[float]]]) -> str:
+def markdown(name: str, figures: Mapping[str, Mapping[str, Sequence[float]]]) -> str:
+    if not any(figures.values()):
+        return f"<!-- {name} -->\n"
     corner, columns, rows = TABLES[name]
     lines = [[f"<!-- {name} -->{corner}", *columns.values()], ["---"] * (len(columns) + 1)]
     for row, (label, form) in rows.items():

@@ -65,20 +65,21 @@ class Ledger:
 
 
 @contextmanager
-def clients(nodes: Mapping[str, Endpoint], login: Login, old: str, first: int) -> Iterator[Ledger]:
+def clients(nodes: Mapping[str, Endpoint], login: Login, old: str, first: int, *, direct: bool) -> Iterator[Ledger]:
     """Run the clients of a cluster whose primary is `old`, until the end of the context.
 
     Multi-host clients list the old primary first. Numbers of writes begin at `first`, and are spaced so that
-    no two clients write the same number.
+    no two clients write the same number. `direct` adds two clients that know only the old primary.
     """
     order = [nodes[old], *(endpoint for name, endpoint in nodes.items() if name != old)]
     specs = [
         (WRITER, "write", conninfo(order, login, "read-write"), first),
         (READER, "read", conninfo(order, login, "any"), 0),
         (READER_OF_STANDBYS, "read", conninfo(order, login, "prefer-standby"), 0),
-        (KEPT, "kept", conninfo(order[:1], login, "any"), first + 1_000_000),
-        (NEW, "new", conninfo(order[:1], login, "any"), first + 2_000_000),
     ]
+    if direct:
+        only = conninfo(order[:1], login, "any")
+        specs += [(KEPT, "kept", only, first + 1_000_000), (NEW, "new", only, first + 2_000_000)]
     with running(specs) as ledger:
         yield ledger
 

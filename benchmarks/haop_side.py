@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
+from types import MappingProxyType
 
 import psutil
 
@@ -16,13 +17,14 @@ from haop import __version__
 from haop.cluster import Cluster
 from haop.errors import CommandFailed, Refused
 from haop.operations.init import InitOptions, initialise
-from haop.project import Project
+from haop.project import Project, load
 from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 
 MAJOR = 15
 RUNTIMES = ("local", "compose")  # single-machine runtimes; hosts.py covers several hosts
 FAILOVER = "guard failover"
+_WARM_UP = re.compile(r"^ok warm the cache of \S+ +([0-9.]+) s", re.MULTILINE)
 _PHASE = re.compile(r"(?P<event>[a-z][a-z ]*?) (?P<node>[\w.-]+) \+(?P<seconds>[0-9.]+) s")
 
 
@@ -40,7 +42,8 @@ class HaopSide(Side):
         self.admin, self.application = cluster.accounts.admin, cluster.accounts.application
 
     def switchover(self, to: str) -> None:
-        haop(self.cluster.project.root, "switchover", "--to", to, "--yes")
+        steps = _finished(self.cluster.project.root, "switchover", "--to", to, "--yes").stderr
+        self.warm_up_seconds = sum(map(float, _WARM_UP.findall(steps)))
 
     def stop(self, node: str) -> None:
         """Stop through the runtime, without notice to the guard: `docker stop`, or SIGINT to the postmaster."""
@@ -127,14 +130,27 @@ def haop(root: Path, *words: str) -> str:
     Raises:
         CommandFailed: the command failed.
     """
+    return _finished(root, *words).stdout
+
+
+def _finished(root: Path, *words: str) -> subprocess.CompletedProcess[str]:
     done = subprocess.run((HAOP, "-C", str(root), *words), capture_output=True, text=True, check=False)
     if done.returncode:
         raise CommandFailed(f"haop {words[0]} ended with code {done.returncode}: {(done.stderr or done.stdout)[-500:]}")
-    return done.stdout
+    return done
+
+
+def configured(root: Path, settings: Mapping[str, str]) -> Cluster:
+    """Put settings into the project's `[postgres.parameters]`."""
+    text = (root / "haop.toml").read_text()
+    for name, value in settings.items():
+        text = re.sub(r"(?m)^\[postgres\.parameters].*\n", rf'\g<0>{name} = "{value}"\n', text)
+    (root / "haop.toml").write_text(text)
+    return Cluster.of(load(root))
 
 
 @contextmanager
-def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
+def haop_side(runtime: str, folder: Path, settings: Mapping[str, str] = MappingProxyType({})) -> Iterator[HaopSide]:
     """Run a haop cluster with a guard in a new folder, and destroy it afterwards.
 
     Raises:
@@ -144,7 +160,7 @@ def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
     init_options = InitOptions(
         name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3)
     )
-    cluster = Cluster.of(initialise(folder / "shop", init_options).project)
+    cluster = configured(initialise(folder / "shop", init_options).project.root, settings)
     root = cluster.project.root
     try:
         haop(root, "up")

@@ -5,7 +5,7 @@ From Debian's packages. Its connections use trust authentication and no TLS, whi
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -67,7 +67,7 @@ class PgafSide(Peer):
         self.admin = Trusted(user="postgres", password="", database="postgres")
         self.application = Trusted(user=APPLICATION, password="trusted", database=APPLICATION)
 
-    def make(self) -> None:
+    def make(self, settings: Mapping[str, str]) -> None:
         """Make and start the monitor, then one node after the other."""
         open_ = ("--auth", "trust", "--no-ssl", "--hostname", HOST)
         self._do("create", "monitor", "--pgport", str(self._monitor.port), *open_, node="monitor")
@@ -79,6 +79,8 @@ class PgafSide(Peer):
             where = ("--pghost", HOST, "--pgport", str(endpoint.port), "--listen", HOST, "--username", "postgres")
             named = ("--name", name, "--dbname", APPLICATION, "--monitor", uri)
             self._do("create", "postgres", *where, *named, *open_, node=name)
+            with (self.folder / name / "postgresql.conf").open("a") as file:
+                file.writelines(f"{setting} = '{value}'\n" for setting, value in settings.items())
             self.start(name)
             self._configure(endpoint, _NODE)
         self.await_ready()
@@ -119,7 +121,7 @@ class PgafSide(Peer):
 
     def _do(self, *words: str, node: str) -> None:
         argv = ("/usr/bin/pg_autoctl", *words, "--pgdata", str(self.folder / node))
-        run(argv, run_as=self._run_as, environment=self._environment, cwd=self.folder)
+        run(argv, run_as=self._run_as, environment=self._environment, cwd=self.folder, timeout=600)
 
     def _configure(self, endpoint: Endpoint, settings: dict[str, int]) -> None:
         wait_until(lambda: _answers(endpoint, self.admin), deadline=30, waiting_for=f"{endpoint} to accept connections")
@@ -138,7 +140,7 @@ def _answers(endpoint: Endpoint, login: Login) -> bool:
 
 
 @contextmanager
-def pgaf_side(bindir: Path, folder: Path) -> Iterator[PgafSide]:
+def pgaf_side(bindir: Path, settings: Mapping[str, str], folder: Path) -> Iterator[PgafSide]:
     """Run such a cluster in a new folder, owned by the servers' user; kill all its processes afterwards.
 
     Raises:
@@ -154,7 +156,7 @@ def pgaf_side(bindir: Path, folder: Path) -> Iterator[PgafSide]:
         stack.callback(kill_leftovers, folder)
         side = PgafSide(folder, bindir, run_as, stack)
         try:
-            side.make()
+            side.make(settings)
             yield side
         finally:
             side.kill_all()

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from types import MappingProxyType
 
 from psycopg import sql
 
@@ -59,7 +60,7 @@ class RepmgrPeer:
         """Run `repmgr standby switchover` on that standby.
 
         Raises:
-            CommandFailed: the command failed, or took longer than a minute.
+            CommandFailed: the command failed, or took longer than ten minutes.
         """
         self.repmgr(to, "standby", "switchover")
 
@@ -69,7 +70,7 @@ class RepmgrPeer:
 
     def program(self, *argv: str) -> None:
         """Run a program as the servers' user."""
-        run(argv, run_as=self._run_as, environment=self.environment, cwd=self.folder)
+        run(argv, run_as=self._run_as, environment=self.environment, cwd=self.folder, timeout=600)
 
     @property
     def environment(self) -> dict[str, str]:
@@ -81,7 +82,14 @@ class RepmgrPeer:
 
 
 @contextmanager
-def repmgr_cluster(bindir: Path, folder: Path, *, services: bool, automatic: bool = False) -> Iterator[RepmgrPeer]:
+def repmgr_cluster(
+    bindir: Path,
+    folder: Path,
+    *,
+    services: bool,
+    automatic: bool = False,
+    settings: Mapping[str, str] = MappingProxyType({}),
+) -> Iterator[RepmgrPeer]:
     """Run two nodes on loopback, the second cloned and registered by repmgr, without repmgrd.
 
     `services` gives repmgr the commands that start and stop a node; it has commands of its own otherwise. With
@@ -98,7 +106,7 @@ def repmgr_cluster(bindir: Path, folder: Path, *, services: bool, automatic: boo
     peer = _prepared(bindir, folder, services=services, automatic=automatic)
     with ExitStack() as stack:
         stack.callback(kill_leftovers, folder)
-        _first_node(peer, folder, automatic=automatic)
+        _first_node(peer, folder, settings, automatic=automatic)
         _second_node(peer)
         yield peer
 
@@ -143,6 +151,8 @@ def _configuration(node: str, port: int, bindir: Path, folder: Path, *, services
         "use_replication_slots": "yes",
         "reconnect_attempts": 2,
         "reconnect_interval": 1,
+        "node_rejoin_timeout": 600,  # at real size a rewound node may replay for minutes
+        "standby_reconnect_timeout": 600,  # repmgr refuses a shorter one
     }
     if services:
         control = f"{bindir}/pg_ctl -D {data} -l {data}.log -w"
@@ -163,14 +173,14 @@ def _configuration(node: str, port: int, bindir: Path, folder: Path, *, services
     return "".join(f"{name}='{value}'\n" for name, value in settings.items())
 
 
-def _first_node(peer: RepmgrPeer, folder: Path, *, automatic: bool) -> None:
+def _first_node(peer: RepmgrPeer, folder: Path, settings: Mapping[str, str], *, automatic: bool) -> None:
     """Make the primary, its databases and its roles, and register it."""
     secret = ("--pwfile", f"{folder}/password", "--auth", "scram-sha-256")
     peer.program("initdb", "-D", "db1", "-U", "repmgr", *secret, "-E", "UTF8", "--locale", "C", "--data-checksums")
-    with (folder / "db1" / "postgresql.conf").open("a") as settings:
-        settings.write(_SETTINGS)
+    with (folder / "db1" / "postgresql.conf").open("a") as file:
+        file.write(_SETTINGS + "".join(f"{name} = '{value}'\n" for name, value in settings.items()))
         if automatic:
-            settings.write("shared_preload_libraries = 'repmgr'\n")
+            file.write("shared_preload_libraries = 'repmgr'\n")
     peer.repmgr("db1", "node", "service", "--action", "start")
     owner = peer.application
     with connected(peer.nodes["db1"], peer.admin, answer_seconds=30) as connection:

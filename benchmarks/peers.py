@@ -1,7 +1,7 @@
 """Patroni and repmgr as sides of the failover benchmark."""
 
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -116,15 +116,15 @@ class RepmgrSide(Peer):
 
 
 @contextmanager
-def patroni_side(bindir: Path, folder: Path) -> Iterator[PatroniSide]:
+def patroni_side(bindir: Path, settings: Mapping[str, str], folder: Path) -> Iterator[PatroniSide]:
     """Run a Patroni cluster; Patroni is installed once, next to the folder."""
-    with patroni_cluster(bindir, folder, cache=folder.parent / "cache") as peer:
+    with patroni_cluster(bindir, folder, cache=folder.parent / "cache", settings=settings) as peer:
         side = PatroniSide(peer, bindir)
         make_application(side.nodes["db1"], side.admin, side.application)
         yield side
 
 
 @contextmanager
-def repmgr_side(bindir: Path, folder: Path) -> Iterator[RepmgrSide]:
-    with repmgr_cluster(bindir, folder, services=True, automatic=True) as peer, ExitStack() as stack:
+def repmgr_side(bindir: Path, settings: Mapping[str, str], folder: Path) -> Iterator[RepmgrSide]:
+    with repmgr_cluster(bindir, folder, services=True, automatic=True, settings=settings) as peer, ExitStack() as stack:
         yield RepmgrSide(peer, bindir, stack)

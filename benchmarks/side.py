@@ -40,6 +40,7 @@ class Side(ABC):
     admin: Login
     application: Login
     rejoins_itself = False  # whether a killed node rejoins without an operator
+    warm_up_seconds = 0.0  # how long the last switchover loaded the standby's cache before it began
 
     @abstractmethod
     def switchover(self, to: str) -> None:
@@ -109,13 +110,13 @@ class Side(ABC):
                 found.append(name)
         return found[0] if len(found) == 1 and self.settled() else None
 
-    def await_ready(self, seconds: float = 60.0) -> str:
+    def await_ready(self, seconds: float = 60.0, pause: float = 0.1) -> str:
         """Wait for `ready`, and return the primary's name.
 
         Raises:
             DeadlineExceeded: the cluster was not ready within `seconds`.
         """
-        return wait_until(self.ready, deadline=seconds, waiting_for=f"redundancy of {self.name}", pause=0.1)
+        return wait_until(self.ready, deadline=seconds, waiting_for=f"redundancy of {self.name}", pause=pause)
 
 
 class Peer(Side):

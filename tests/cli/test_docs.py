@@ -101,7 +101,7 @@ def test_the_benchmark_tables_have_the_recorded_figures() -> None:
     text = figures.PAGE.read_text()
     assert text == figures.page(), "run: .venv/bin/python -m benchmarks.figures"
     assert re.findall(r"<!-- (\w+) -->", text) == [*figures.TABLES] == [*json.loads(figures.FIGURES.read_text())]
-    assert len(text.splitlines()) <= 165
+    assert len(text.splitlines()) <= 215
 
 
 def test_the_readme_repeats_the_recorded_failover_figures() -> None:
