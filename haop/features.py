@@ -21,6 +21,7 @@ FEATURES = [
     "haop.backup",
     "haop.endpoint",
     "haop.pooler",
+    "haop.warmup",
     "haop.logical",
     "haop.web",
     "haop.monitoring",

@@ -40,7 +40,8 @@ def switchover(
         bool,
         typer.Option(
             "--force",
-            help="End transactions that outlast a pooler's pause_timeout; do not wait for logical slots.",
+            help="End transactions that outlast a pooler's pause_timeout; do not wait for logical slots, "
+            "nor warm the standby's cache.",
         ),
     ] = False,
     dry_run: DryRunOption = False,

@@ -1,0 +1,30 @@
+"""The hook: the warm-up is a step before a switchover, and never a reason against one."""
+
+import logging
+
+from haop.cluster import Cluster
+from haop.cluster.feature import Feature
+from haop.errors import HaopError
+from haop.system.progress import Progress
+from haop.warmup import cache
+
+_LOG = logging.getLogger(__name__)
+
+
+class WarmupFeature(Feature):
+    def before_switchover(self, cluster: Cluster, new: str | None, progress: Progress, *, force: bool) -> None:
+        """Without `new` nothing is loaded: a rolling restart empties the standbys' caches afterwards."""
+        if force or new is None:
+            return
+        admin = cluster.accounts.admin
+        try:
+            standby = cluster.runtime.endpoint(new)
+            if cache.is_worth_warming(standby, admin):
+                with progress.step(f"warm the cache of {new}") as say:
+                    if primary := cluster.engine.observe().primary:
+                        cache.warm(primary.endpoint, standby, admin, say)
+        except HaopError as error:
+            _LOG.warning("the cache of %s was not warmed: %s", new, error.message)
+
+
+FEATURE = WarmupFeature()
