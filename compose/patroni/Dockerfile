@@ -21,14 +21,16 @@ USER 0
 RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
     && install -d -m 755 /etc/haop
 COPY --from=made /opt/patroni /opt/patroni
-COPY agent/__init__.py agent/fault.py agent/reporter.py agent/rewind.py agent/slots.py agent/watcher.py /opt/haop/haop/agent/
+COPY agent/__init__.py agent/etcd.py agent/fast_failover.py agent/fault.py agent/fence.py agent/reporter.py \
+    agent/rewind.py agent/slots.py agent/start.py agent/votes.py agent/watcher.py /opt/haop/haop/agent/
 # The launchers have the same paths in the image of every release.
 RUN launcher() { printf '#!/opt/patroni/bin/python\nfrom haop.agent.%s import main\nraise SystemExit(main())\n' "$1"; } \
     && launcher fault >/opt/haop/fault.py \
     && launcher rewind >/opt/haop/rewind.py \
+    && launcher start >/opt/haop/start.py \
     && launcher watcher >/opt/haop/watch.py \
     && chmod 755 /opt/haop/*.py
 ENV PATRONI_POSTGRESQL_BIN_PG_REWIND=/opt/haop/rewind.py
 USER 999
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["/opt/patroni/bin/patroni", "/etc/haop/patroni.yml"]
+ENTRYPOINT ["/opt/haop/start.py"]

@@ -2,9 +2,12 @@
 
 In the Patroni image (compose/patroni/Dockerfile):
 
+    start     the entry of a node: becomes Patroni
     watcher   one on each host: deletes the leader key of a dead primary, and defragments etcd
     reporter  a thread of the watcher: reports the containers and disks of its host, for metrics and notifications
     slots     a thread of the watcher: makes logical slots follow the primary
+    fast_failover  a thread of the watcher: ends the lease of a silent host; `votes` decides, `fence` cuts
+    etcd      the client of etcd that these share
     rewind    wraps pg_rewind for Patroni
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`

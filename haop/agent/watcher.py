@@ -10,24 +10,23 @@ import logging
 import signal
 import sys
 import time
-from base64 import b64decode, b64encode
-from pathlib import Path
+from base64 import b64decode
+from contextlib import suppress
 from threading import Thread
-from typing import Any, NotRequired, TypedDict
+from typing import NotRequired, TypedDict
 
 import docker
 import requests
 from docker.models.containers import Container
 
-from haop.agent import reporter, slots
+from haop.agent import fast_failover, fence, reporter, slots
+from haop.agent.etcd import FILES, Document, encoded, session
 
-FILES = Path("/etc/haop")
 SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
 UNUSED_BYTES = 16 * 2**20  # a member is defragmented if this much of its file is unused, and more than half of it
 INTERVAL_SECONDS, DEFRAGMENT_SECONDS = 600, 60
-
-Document = dict[str, Any]  # JSON
+LONGEST_LEASE_SECONDS = 30
 
 
 class Settings(TypedDict):
@@ -39,6 +38,7 @@ class Settings(TypedDict):
     key: str  # Patroni's leader key
     report: NotRequired[reporter.Settings]  # only with [notify] or [monitoring]
     slots: NotRequired[slots.Settings]  # only with wal_level = "logical"
+    fast_failover: NotRequired[fast_failover.Settings]  # only with that option, on the host of a node
 
 
 class Watcher:
@@ -50,10 +50,7 @@ class Watcher:
         self.etcd = settings["etcd"]
         self.key = encoded(settings["key"])
         self.docker = docker.from_env()
-        self.session = requests.Session()
-        self.session.trust_env = False  # Docker passes proxy variables to containers
-        self.session.cert = (str(FILES / "node.crt"), str(FILES / "node.key"))
-        self.session.verify = str(FILES / "ca.crt")
+        self.session = session()
 
     def run(self) -> None:
         """Check every container, then each container that dies."""
@@ -110,11 +107,6 @@ class Watcher:
         answer = self.session.post(f"{url}/v3/{method}", json=document, timeout=seconds)
         answer.raise_for_status()
         return dict(answer.json())
-
-
-def encoded(text: str) -> str:
-    """Base64, which etcd's gRPC gateway requires for keys and values."""
-    return b64encode(text.encode()).decode()
 
 
 def has_exited(container: Container) -> bool:
@@ -188,6 +180,13 @@ def keep_slots_forever(settings: Settings) -> None:
         time.sleep(slots.INTERVAL_SECONDS)
 
 
+def lift_former_cut(project: str) -> None:
+    """Remove a cut from the time when `fast_failover` was on, once the lease of that leader would have expired."""
+    time.sleep(LONGEST_LEASE_SECONDS)
+    with suppress(fence.FenceError):  # a host without nftables has no cut
+        fence.Fence(project).lift()
+
+
 def main() -> None:
     """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
@@ -195,6 +194,11 @@ def main() -> None:
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     settings: Settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
     Thread(target=defragment_forever, args=(settings,), daemon=True).start()
+    if "fast_failover" in settings:
+        voter = fast_failover.Voter(settings["fast_failover"], settings["project"], settings["etcd"])
+        Thread(target=voter.run, daemon=True).start()
+    else:
+        Thread(target=lift_former_cut, args=(settings["project"],), daemon=True).start()
     if "slots" in settings:
         Thread(target=keep_slots_forever, args=(settings,), daemon=True).start()
     if "report" in settings:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from haop.cluster import Cluster
-from haop.connect.formats import CONNECT_SECONDS, Target, libpq
+from haop.connect.formats import CONNECT_SECONDS, FAST_CONNECT_SECONDS, Target, libpq
 from haop.endpoint import config
 from haop.errors import Refused
 from haop.model.config.endpoint import EVERY_ADDRESS
@@ -56,6 +56,8 @@ def target(
         password=cluster.accounts.declared(database, role).password if show_password else None,
         read=read,
         ca=ca if ca_file.exists() or runtime.tls else None,
+        connect_seconds=FAST_CONNECT_SECONDS if spec.hosts.fast_failover else CONNECT_SECONDS,
+        fast_failover=spec.hosts.fast_failover,
     )
 
 

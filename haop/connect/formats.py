@@ -24,6 +24,9 @@ Parameters: TypeAlias = dict[str, str | int]
 CONNECT_SECONDS = 3
 # A dead server is detected after 5 s without data and three unanswered probes, or 10 s after unacknowledged data.
 _KEEPALIVE = {"keepalives_idle": 5, "keepalives_interval": 2, "keepalives_count": 3, "tcp_user_timeout": 10_000}
+# With `fast_failover` a client must give up on a silent host about as soon as the standbys do.
+FAST_CONNECT_SECONDS = 2  # libpq's minimum
+_FAST_KEEPALIVE = {"keepalives_idle": 1, "keepalives_interval": 1, "keepalives_count": 2, "tcp_user_timeout": 2000}
 _PLACEHOLDER = "<password>"
 
 
@@ -39,6 +42,12 @@ class Target:
     ca: str | None  # the path of the CA certificate for the application; None: no TLS
     route: Route = "direct"
     connect_seconds: int = CONNECT_SECONDS
+    fast_failover: bool = False
+
+    @property
+    def keepalive(self) -> Mapping[str, int]:
+        """The parameters with which libpq detects a dead server."""
+        return _FAST_KEEPALIVE if self.fast_failover and self.direct else _KEEPALIVE
 
     @property
     def direct(self) -> bool:
@@ -85,7 +94,7 @@ class Target:
         return {
             **self.parameters(),
             **authentication.verification_parameters(self.ca, pooled=self.pooled),
-            **_KEEPALIVE,
+            **self.keepalive,
         }
 
 
@@ -259,8 +268,8 @@ def npgsql(target: Target) -> str:
         "Host Recheck Seconds": "2",
         "Timeout": str(target.connect_seconds),
         "Tcp Keepalive": "true",
-        "Tcp Keepalive Time": str(_KEEPALIVE["keepalives_idle"]),
-        "Tcp Keepalive Interval": str(_KEEPALIVE["keepalives_interval"]),
+        "Tcp Keepalive Time": str(target.keepalive["keepalives_idle"]),
+        "Tcp Keepalive Interval": str(target.keepalive["keepalives_interval"]),
     }
     parameters |= {"SSL Mode": "VerifyFull", "Root Certificate": target.ca} if target.ca else {}
     return ";".join(f"{key}={_quote_net(value)}" for key, value in parameters.items())

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -84,6 +84,17 @@ class Site:
         for name, host in self.nodes.items():
             text += f'[[nodes]]\nname = "{name}"\nport = 5432\nhost = "{host}"\n'
         config.write_text(text)
+
+    @contextmanager
+    def deaf(self, node: str, to: Sequence[str], match: str = "") -> Iterator[None]:
+        """During the block the node's host drops what the hosts of these nodes send; `match` is of nftables."""
+        sources = ", ".join(self.machine(each).address for each in to)
+        chain = f"chain in {{ type filter hook input priority -20; ip saddr {{ {sources} }} {match} drop; }}"
+        self.machine(node).run("nft", f"table ip test {{ {chain}; }}")
+        try:
+            yield
+        finally:
+            self.machine(node).run("nft", "delete table ip test")
 
     def rotate_passwords(self) -> None:
         env = self.root / ".env"

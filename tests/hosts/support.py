@@ -2,6 +2,7 @@
 
 import ipaddress
 import json
+import re
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -54,6 +55,13 @@ def image(where: Path, postgres: int | None = None) -> str:
     finally:
         cluster.runtime.down(volumes=True, report=print)
     return next(service.image for service in cluster.services().values() if service.build and service.image)
+
+
+def set_fast_failover(root: Path, *, on: bool = True) -> None:
+    """Turn the option on or off in haop.toml. `sync_strict` is on in both cases."""
+    config = root / "haop.toml"
+    text = config.read_text().replace("# sync_strict", "sync_strict")
+    config.write_text(re.sub(r"(?m)^(# )?fast_failover = \w+", f"fast_failover = {str(on).lower()}", text))
 
 
 def doctor_findings(haop: Haop, cluster: Cluster) -> dict[tuple[str, str | None], dict[str, str]]:

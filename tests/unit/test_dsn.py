@@ -57,6 +57,14 @@ def test_host_list_syntax_of_each_driver() -> None:
     assert formats.env(to()).startswith("PGHOST=db1,db2\nPGPORT=5432,5433\nPGDATABASE=shop\nPGUSER=owner\n")
 
 
+def test_with_fast_failover_only_a_direct_client_gives_up_sooner() -> None:
+    fast = replace(to(), fast_failover=True)
+    assert formats.libpq(fast).endswith(
+        "keepalives_idle=1&keepalives_interval=1&keepalives_count=2&tcp_user_timeout=2000"
+    )
+    assert formats.libpq(replace(fast, route="pooler")).endswith("tcp_user_timeout=10000")
+
+
 def test_pgx_dsn_has_no_libpq_only_options() -> None:
     assert "keepalives" not in formats.go(to())
     assert "tcp_user_timeout" not in formats.go(to())

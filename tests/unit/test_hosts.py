@@ -101,6 +101,36 @@ def test_sync_strict_needs_sync() -> None:
         ClusterSpec.from_toml(given)
 
 
+def fast(*hosts: str, strict: bool = True, more: str = "") -> dict[str, Any]:
+    given = document(*hosts, more=f"[patroni]\nfast_failover = true\n{more}")
+    given["cluster"] |= {"durability": "sync", "sync_strict": strict}
+    given["nodes"] = [{"name": f"db{i}", "port": 5432 + i, "host": hosts[i % len(hosts)]} for i in range(3)]
+    return given
+
+
+def with_address(address: str) -> dict[str, Any]:
+    given = fast("h1", "h2", "h3")
+    given["hosts"][0]["address"] = address
+    return given
+
+
+@pytest.mark.parametrize(
+    ("given", "needs"),
+    [
+        (fast("h1", "h2", "h3", strict=False), "sync_strict = true"),
+        (fast("h1", "h2", "h3", more="watch = false"), "the watchers"),
+        (fast("h1"), "each on a host of its own"),
+        (fast("h1", "h2", "h3") | {"nodes": fast("h1", "h2", "h3")["nodes"][:2]}, "three nodes"),
+        (with_address("fd00::1"), "IPv4"),
+        (with_address("h1.example.org"), "IPv4"),
+    ],
+)
+def test_fast_failover_is_refused_without_what_it_needs(given: dict[str, Any], needs: str) -> None:
+    assert ClusterSpec.from_toml(fast("h1", "h2", "h3")).hosts.fast_failover
+    with pytest.raises(SpecError, match=rf"patroni\.fast_failover: only with .*{needs}"):
+        ClusterSpec.from_toml(given)
+
+
 def test_nodes_of_different_hosts_may_have_the_same_port() -> None:
     given = document("h1", "h2", "h3")
     for node in given["nodes"]:

@@ -209,6 +209,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("leader-differs", "Patroni and the servers agree on the primary", _SECOND_PRIMARY, runtime="hosts"),
     _check("no-candidate", "Patroni would promote a standby", _CANDIDATE, runtime="hosts"),
     _check("standby-nofailover", "no standby is tagged nofailover", _CANDIDATE, runtime="hosts"),
+    _check("fence-failed", "each host can cut off a silent primary", "fast_failover needs that.", runtime="hosts"),
     _check("member-not-in-haop-toml", "Patroni has only the nodes of haop.toml", _HIDDEN, runtime="hosts"),
     _check("primary-not-in-haop-toml", "the primary is a node of haop.toml", _HIDDEN, runtime="hosts"),
     _check("etcd-members-differ", "etcd has the members of haop.toml", _QUORUM, runtime="hosts"),

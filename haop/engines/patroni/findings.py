@@ -163,6 +163,7 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
         keys = survey.EtcdKeys(client.read_prefix([endpoint], nodes.project.tls, nodes.key()))
         for name, address in keys.misplaced(nodes.spec).items():
             yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
+        yield from _failed_fences(nodes.spec, keys)
         found = {member.url: member for member in etcd_members.list_members([endpoint], nodes.project.tls)}
         wanted = etcd_members.urls(nodes)
         more = [
@@ -177,6 +178,20 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
                 severity=Severity.WARNING,
                 message=f"the members of etcd are not those of haop.toml: it {' and '.join((*more, *fewer))}",
                 hint="haop up",
+            )
+
+
+def _failed_fences(spec: ClusterSpec, keys: survey.EtcdKeys) -> Iterator[Finding]:
+    """The errors of nftables that the watchers have stored (haop/agent/fast_failover.py)."""
+    for node in spec.nodes if spec.hosts.fast_failover else ():
+        if error := keys.keys.get(f"fence-failed/{node.name}"):
+            host = spec.host_of(node.name)
+            yield Finding(
+                code="fence-failed",
+                severity=Severity.WARNING,
+                node=node.name,
+                message=f"nftables fails on {host}, so a failover may wait for the lease: {error}",
+                hint=f"on {host}, as root: modprobe -a nf_tables nft_reject_ipv4; or remove fast_failover",
             )
 
 

@@ -29,10 +29,15 @@ _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
 _AGENT = (
     "__init__.py",
+    "etcd.py",
+    "fast_failover.py",
     "fault.py",
+    "fence.py",
     "reporter.py",
     "rewind.py",
     "slots.py",
+    "start.py",
+    "votes.py",
     "watcher.py",
 )  # the files of haop/agent/ in the image
 
@@ -193,6 +198,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
         "nodes": [node.name for node in spec.nodes if spec.host_of(node.name) == host.name],
         "etcd": [f"https://{hosts.host(voter).address}:{hosts.etcd_port}" for voter in hosts.voters],
         "key": f"/haop/{spec.name}/leader",
+        **_fast_failover(spec, host),
         **_feature_settings(spec, host, secrets),
     }
     files = {"watch.json": json.dumps(settings, indent=1), **_certificate(tls, name, host.address)}
@@ -205,7 +211,17 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
         port=0,
         listens_on=0,
         folders={host.socket: SOCKET},
+        capabilities=("NET_ADMIN",),  # for the cut of fast_failover; without the option, to remove one that is left
     )
+
+
+def _fast_failover(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
+    """The settings with which a watcher votes for the node of its host."""
+    node = next((node for node in spec.nodes if spec.host_of(node.name) == host.name), None)
+    if not (node and spec.hosts.fast_failover):
+        return {}
+    api, ttl = f"https://{host.address}:{https.port_of(node)}", PACES[spec.hosts.pace].ttl
+    return {"fast_failover": {"node": node.name, "prefix": f"/haop/{spec.name}/", "api": api, "ttl": ttl}}
 
 
 def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
@@ -272,6 +288,7 @@ def _patroni(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets
             "initdb": ["data-checksums", {"encoding": "UTF8"}, *({name: value} for name, value in locale)],
         },
         "postgresql": _server(spec, node, host, secrets, access),
+        **({"haop": {"fast_failover": True}} if spec.hosts.fast_failover else {}),  # for haop/agent/start.py
     }
 
 

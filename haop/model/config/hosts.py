@@ -85,6 +85,7 @@ class HostsSpec:
     watchdog: str | None = None  # the device of each host
     followers: tuple[str, ...] = ()  # nodes of another cluster, for which WAL is kept
     watch: bool = True  # whether a primary whose container has exited is replaced at once
+    fast_failover: bool = False  # whether the standbys end the lease of a primary whose host is silent
     endpoint: ProxySpec | None = None  # on each host
 
     def __bool__(self) -> bool:
@@ -131,6 +132,7 @@ class HostsSpec:
             allow=_allowed(patroni),
             watchdog=patroni.matching("watchdog", _WATCHDOG, f"a watchdog device such as {WATCHDOG}"),
             watch=patroni.flag("watch", default=True),
+            fast_failover=patroni.flag("fast_failover", default=False),
             followers=tuple(patroni.texts("followers")),
             endpoint=_endpoint(top, patroni),
         )
@@ -295,6 +297,28 @@ def check_ports(hosts_spec: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Ite
             if other := taken.get((str(host), number)):
                 raise SpecError(f"nodes[{index}].port", f"{user} would use port {number} of {host}, as {other} does")
             taken[str(host), number] = user
+
+
+def check_fast_failover(hosts_spec: HostsSpec, nodes: Sequence[_NodeLike], *, sync_strict: bool) -> None:
+    """Check what `patroni.fast_failover` requires, if it is on.
+
+    Raises:
+        SpecError: names the first requirement that is not met.
+    """
+    if not hosts_spec.fast_failover:
+        return
+    hosts = [hosts_spec.host(str(node.host)) for node in nodes]
+    if not sync_strict:
+        needs = 'durability = "sync" and sync_strict = true under [cluster]'
+    elif not hosts_spec.watch:
+        needs = "the watchers (watch = true)"
+    elif len(hosts) < 3 or len({*hosts}) < len(hosts):  # with two, the new primary has no standby, and commits wait
+        needs = "three nodes or more, each on a host of its own"
+    elif other := next((host for host in hosts if ":" in host.address or not is_address(host.address)), None):
+        needs = f"an IPv4 address for each host with a node, not {other.address}"
+    else:
+        return
+    raise SpecError("patroni.fast_failover", f"only with {needs}; change that, or remove this key")
 
 
 def check_sidecars(hosts_spec: HostsSpec, sidecars: Iterable[Sidecar], nodes: Iterable[_NodeLike]) -> None:

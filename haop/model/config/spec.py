@@ -23,7 +23,16 @@ from haop.model.config.deployment import COMPOSE, DEPLOYMENTS, HOSTS, Deployment
 from haop.model.config.drills import PAGES, Objectives, PagesSpec
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.endpoint import TABLE as ENDPOINT
-from haop.model.config.hosts import NO_HOSTS, PROXY, VOTER, WATCHER, HostsSpec, check_ports, check_sidecars
+from haop.model.config.hosts import (
+    NO_HOSTS,
+    PROXY,
+    VOTER,
+    WATCHER,
+    HostsSpec,
+    check_fast_failover,
+    check_ports,
+    check_sidecars,
+)
 from haop.model.config.sections import (
     Compatibility,
     ComposeSpec,
@@ -278,6 +287,7 @@ class ClusterSpec:
         )
         if spec.sync_strict and spec.durability is not Durability.SYNC:
             raise SpecError("cluster.sync_strict", 'only with durability = "sync"; set that, or remove this key')
+        check_fast_failover(hosts_spec, spec.nodes, sync_strict=spec.sync_strict)
         _check_notifier(spec)
         _check_names(spec, document)
         check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))

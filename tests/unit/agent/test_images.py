@@ -28,7 +28,7 @@ def test_dockerfile_copies_the_rendered_modules_and_they_import_only_each_other(
     rendered = {Path(name).stem: text for name, text in stack.items() if name.startswith("patroni/agent/")}
     assert sorted(copied) == sorted(rendered)
     for text in rendered.values():
-        for module, names in re.findall(r"(?m)^ *(?:from|import) (haop\S*)(?: import (.*))?", text):
+        for module, names in re.findall(r"(?m)^ *(?:from|import) (haop\S*)(?: import ([\w, ]*\w))?", text):
             imported = [f"{module}.{name}" for name in names.split(", ")] if module == "haop.agent" else [module]
             assert {*imported} <= {f"haop.agent.{name}" for name in copied}
 

@@ -1,0 +1,145 @@
+"""`fast_failover` over three hosts, turned on in a running cluster."""
+
+import json
+import re
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from haop.engines.patroni import survey
+from haop.model.config.hosts import PACES
+from haop.system.programs import run
+from haop.system.waiting import wait_until
+from tests import support
+from tests.hosts.site import Clients, Site, machines
+from tests.hosts.support import set_fast_failover
+
+pytestmark = [
+    pytest.mark.matrix_only,
+    pytest.mark.timeout(900),
+    # docker-py leaves a socket to the garbage collector when a host refuses the connection.
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+ENDED = "its key is deleted"
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Site]:
+    with machines(3) as made, support.folder() as folder:
+        site = Site(folder, made, "sync")
+        set_fast_failover(site.root)
+        site.ok("up", "--yes")
+        assert re.search(r"connect_timeout=2&.*tcp_user_timeout=2000", site.ok("dsn"))
+        yield site
+
+
+@pytest.fixture
+def site(running: Site) -> Iterator[Site]:
+    """Healthy and without a cut before and after each test, with a leader key that is a lease old."""
+    wait_until(
+        lambda: len(survey.read(running.cluster.engine).last_leader.synchronous) == 2, deadline=30, waiting_for="voters"
+    )
+    time.sleep(PACES["lan"].ttl + 2)
+    yield running
+    running.await_health(180)
+    wait_until(lambda: not cut(running), deadline=30, waiting_for="every cut to end")
+
+
+def standbys(site):
+    return sorted({*site.nodes} - {site.primary})
+
+
+def docker(site, node, *arguments):
+    done = run(("docker", "-H", site.machine(node).engine, *arguments))
+    return done.stdout + done.stderr
+
+
+def watcher(site, node):
+    return f"{site.name}-watch-{site.nodes[node]}-1"
+
+
+def logged(site, nodes, text):
+    return sum(docker(site, node, "logs", watcher(site, node)).count(text) for node in nodes)
+
+
+def cut(site):
+    """The nodes whose hosts are cut off from a leader."""
+    on = [node for node in site.nodes if site.machine(node).is_on]
+    return [node for node in on if "haop_fence" in run((*site.machine(node).inside, "nft", "list", "tables")).stdout]
+
+
+def vote(site, node):
+    return survey.read(site.cluster.engine).document(f"votes/{node}")
+
+
+def test_lease_of_a_lost_host_is_ended_early_and_nothing_is_lost(site):
+    old, others = site.primary, standbys(site)
+    before = logged(site, others, ENDED)
+    with Clients(site) as clients:
+        site.machine(old).power_off()
+        clients.await_more()
+        assert clients.lost() == set()
+        assert logged(site, others, ENDED) == before + 1
+        wait_until(lambda: not cut(site), deadline=30, waiting_for="the cuts to end on the new timeline")
+        site.machine(old).start()
+    print(f"write gap: {clients.longest_gap:.1f} s")
+
+
+def test_primary_that_only_its_clients_reach_acknowledges_nothing_beside_the_new_one(site):
+    old, others = site.primary, standbys(site)
+    before = logged(site, others, ENDED)
+    with Clients(site) as clients:
+        with site.deaf(old, others):
+            wait_until(lambda: logged(site, others, ENDED) > before, deadline=60, waiting_for="the lease to be ended")
+            clients.await_more()
+        site.await_health(180)
+        assert site.primary in others
+        assert (clients.lost(), clients.two_primaries()) == (set(), [])
+    print(f"write gap: {clients.longest_gap:.1f} s")
+
+
+def test_cuts_end_if_the_old_leader_takes_its_key_back(site):
+    old, others = site.primary, standbys(site)
+    before, lifted = logged(site, others, ENDED), logged(site, others, "no longer cut off")
+    for node in others:  # they must lose the election
+        docker(site, node, "pause", f"{site.name}-{node}-1")
+    with site.deaf(old, others, "tcp dport 5432"):
+        wait_until(lambda: logged(site, others, "no longer cut off") >= lifted + 2, deadline=60, waiting_for="no cuts")
+        assert logged(site, others, ENDED) == before + 1
+    for node in others:
+        docker(site, node, "unpause", f"{site.name}-{node}-1")
+    assert survey.read(site.cluster.engine).leader == old
+
+
+def test_one_vote_ends_nothing_and_its_node_waits_for_the_cut_after_a_reboot(site):
+    old, (lone, _) = site.primary, standbys(site)
+    with Clients(site) as clients, site.deaf(old, [lone], "tcp dport 5432"):
+        wait_until(lambda: vote(site, lone), deadline=30, waiting_for="the vote")
+        assert cut(site) == [lone]
+        docker(site, lone, "stop", watcher(site, lone))  # it stays stopped after the reboot
+        site.machine(lone).power_off()
+        site.machine(lone).start()
+        wait_until(
+            lambda: "waiting for the watcher" in docker(site, lone, "logs", f"{site.name}-{lone}-1"),
+            deadline=60,
+            waiting_for="the node to wait",
+        )
+        assert "postgres " not in docker(site, lone, "top", f"{site.name}-{lone}-1", "-o", "pid,comm").replace(
+            "\n", " "
+        )
+        docker(site, lone, "start", watcher(site, lone))
+        assert clients.lost() == set()
+    assert survey.read(site.cluster.engine).leader == old
+
+
+def test_failing_nft_is_a_finding_until_it_works_again(site):
+    node = standbys(site)[0]
+    docker(site, node, "exec", watcher(site, node), "mv", "/usr/sbin/nft", "/usr/sbin/gone")
+    try:
+        found = wait_until(lambda: site.findings().get("fence-failed"), deadline=90, pause=3, waiting_for="the finding")
+        assert found["node"] == node
+        checks = json.loads(site.haop("doctor", "--json").stdout)["checks"]
+        assert "fence-failed" in {finding["code"] for check in checks for finding in check["findings"]}
+    finally:
+        docker(site, node, "exec", watcher(site, node), "mv", "/usr/sbin/gone", "/usr/sbin/nft")
