@@ -1,6 +1,7 @@
 """Random histories of a cluster over three hosts, while clients write.
 
-`HAOP_SOAK=1 pytest tests/soak/test_hosts.py` runs thirty; each has its seed in its name.
+`HAOP_SOAK=1 pytest tests/soak/test_hosts.py` runs thirty, and twenty with `fast_failover` (`-k fast`). Each has its
+seed in its name.
 """
 
 import random
@@ -11,8 +12,10 @@ from contextlib import suppress
 import pytest
 
 from haop.errors import DeadlineExceeded
+from haop.model.config.hosts import PACES
 from tests import support
 from tests.hosts.site import Clients, Site, machines
+from tests.hosts.support import set_fast_failover
 
 pytestmark = [
     pytest.mark.soak_only,
@@ -93,6 +96,37 @@ def node_killed(site, rng):
     site.cluster.runtime.kill(rng.choice((site.primary, *site.nodes)))
 
 
+def primary_once_settled(site):
+    """The watchers end a lease early only if they have seen it for its whole length."""
+    time.sleep(PACES["lan"].ttl + 2)
+    return site.primary
+
+
+def host_down(site, rng):
+    machine = site.machine(primary_once_settled(site))
+    machine.power_off()
+    time.sleep(rng.choice((0, 2, 10)))
+    machine.start()
+
+
+def partition(site, rng):
+    """The primary's host loses what one or all others send, for about as long as the watchers take, or longer."""
+    primary = primary_once_settled(site)
+    others = sorted({*site.nodes} - {primary})
+    with site.deaf(primary, rng.choice((others, others, others[:1])), rng.choice(("", "", "tcp dport 5432"))):
+        time.sleep(rng.choice((1.5, 2, 3, 10, 30)))
+
+
+def partition_and_a_reboot(site, rng):
+    primary = primary_once_settled(site)
+    others = sorted({*site.nodes} - {primary})
+    with site.deaf(primary, others, "tcp dport { 5432, 8008 }"):
+        time.sleep(rng.uniform(1.5, 3))
+        machine = site.machine(rng.choice(others))
+        machine.power_off()
+        machine.start()
+
+
 EVENTS = (
     down_and_up_with_a_host_late,
     power_cut,
@@ -104,6 +138,7 @@ EVENTS = (
     passwords_rotated_with_a_host_off,
     node_killed,
 )
+SILENCES = (host_down, partition, partition_and_a_reboot)
 # A primary may crash in these, and an asynchronous one may have acknowledged what no standby has.
 CRASHES = (power_cut, host_replaced, host_renumbered, passwords_rotated_with_a_host_off, node_killed)
 
@@ -131,15 +166,31 @@ def lab():
 @pytest.mark.parametrize("seed", range(30))
 def test_a_history_over_hosts_loses_nothing_and_ends_healthy(lab, folder, seed):
     rng, durability = random.Random(seed), ("sync", "async")[seed % 2]
+    play(new_site(lab, folder, durability), rng.choices(EVENTS, k=3), rng, durability)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_history_with_fast_failover_loses_nothing_and_ends_healthy(lab, folder, seed):
+    rng, site = random.Random(seed), new_site(lab, folder, "sync")
+    set_fast_failover(site.root)
+    site.ok("up", "--yes")
+    play(site, rng.sample([*rng.choices(SILENCES, k=2), rng.choice(EVENTS)], 3), rng, "sync")
+
+
+def new_site(lab, folder, durability):
     for machine in lab:
         machine.power_off()
         machine.lose_data()
     for machine in lab[:3]:
         machine.start()
-    site, excused = Site(folder, lab, durability), set()
+    return Site(folder, lab, durability)
+
+
+def play(site, events, rng, durability):
+    excused = set()
     try:
         with Clients(site) as clients:
-            for event in rng.choices(EVENTS, k=3):
+            for event in events:
                 print(f"--- {event.__name__}", flush=True)
                 event(site, rng)
                 heal(site)
