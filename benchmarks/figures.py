@@ -48,6 +48,7 @@ _FAILOVER = {
     "failed": ("repetitions that failed, and are in no figure", _SHARE),
 }
 _FAULTS = ("switchover", "stop", "kill", "crash", "pause", "host-down", "partition", "partition-peers", "standby")
+_RATE = "{:,.0f} ({:.0f} %)"
 _POOLED = "{:,.0f} errors, {:.2f} s ({:.2f})"
 TABLES = {
     "failover": Table("seconds: median (slowest)", SIDES, _FAILOVER),
@@ -88,6 +89,21 @@ TABLES = {
         "seconds: median (range)",
         {"watcher": "write gap", "alone": "the same, Patroni alone", "redundancy": "every standby streams again"},
         {fault: (f"`{fault}`", _RANGE) for fault in _FAULTS},
+    ),
+    "overhead": Table(
+        "transactions a second (of the single server's)",
+        {
+            "single": "a single PostgreSQL",
+            "async": "haop, async",
+            "sync": "sync",
+            "backups": "async with backups",
+            "endpoint": "async through the endpoint",
+        },
+        {
+            "write-1": ("pgbench's default script, 1 client", _RATE),
+            "write-8": ("the same, 8 clients", _RATE),
+            "read-8": ("select-only, 8 clients", _RATE),
+        },
     ),
     "endpoint": Table(
         "medians",
