@@ -7,12 +7,12 @@ trap 'exit 143' INT TERM
 # Copies the secrets for the server. Each file is replaced atomically, because the server may be running. The folder
 # belongs to root: in a folder of its own, the server's user could create links that root would follow.
 copy_secrets() {
-    for secret in /run/secrets/*; do
-        cp "$secret" "$HAOP_SECRETS/.new"
-        chmod 0600 "$HAOP_SECRETS/.new"
-        chown postgres:postgres "$HAOP_SECRETS/.new"
-        mv "$HAOP_SECRETS/.new" "$HAOP_SECRETS/$(basename "$secret")"
-    done
+    copies=$(mktemp -d "$HAOP_SECRETS/.new.XXXXXX")
+    cp /run/secrets/* "$copies/"
+    chmod 0600 "$copies"/*
+    chown postgres:postgres "$copies"/*
+    mv "$copies"/* "$HAOP_SECRETS/"
+    rmdir "$copies"
     # The password is everything after the fourth colon; it may contain colons.
     awk -F: -v user="$HAOP_MONITOR_USER" '$4 == user {
         sub(/^[^:]*:[^:]*:/, ""); print "127.0.0.1:5432:" $0; exit }' \

@@ -9,7 +9,8 @@ discarded=$PGDATA.discarded
 lent=$PGDATA.lent       # WAL of another node, during a promotion
 sealed=FENCED.txt
 identity=$HAOP_CLUSTER/system_identifier
-slot=$(printf '%s' "$HAOP_NODE" | tr - _)
+slot=$HAOP_NODE
+case $slot in *-*) slot=$(printf '%s' "$slot" | tr - _) ;; esac
 
 child=  # in a container: the background process that a signal stops
 untouched=  # a text that refuse appends
@@ -31,8 +32,8 @@ conninfo() {  # host, port, user
     auth_options
 }
 
-sql() {  # host, port, user, statement
-    "${bin}psql" -XAtqw -F ' ' -d "$(conninfo "$1" "$2" "$3") dbname=postgres" -c "$4"
+sql() {  # host, port, user, statement, optionally another one
+    "${bin}psql" -XAtqw -F ' ' -d "$(conninfo "$1" "$2" "$3") dbname=postgres" -c "$4" ${5:+-c "$5"}
 }
 
 control_value() {  # data directory, label of pg_controldata

@@ -1,7 +1,9 @@
 # --- The other nodes: the search for the primary, and the replication slot on it.
 
-# Role, timeline and system identifier of a peer. The control file has a new timeline only after the next checkpoint. So
-# a primary's timeline is read from the name of its WAL file, a standby's also from the names of the files it received.
+# Role, timeline and system identifier of a peer, whether it has this node's slot, and whether it has tablespaces: each
+# further login would take longer than all of this query. The control file has a new timeline only after the next
+# checkpoint. So a primary's timeline is read from the name of its WAL file, a standby's also from the names of the files
+# it received.
 peer_query="SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE 'primary' END,
     CASE WHEN pg_is_in_recovery() THEN greatest(
         (SELECT min_recovery_end_timeline FROM pg_control_recovery()),
@@ -10,22 +12,32 @@ peer_query="SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE 'primary' E
         (SELECT max(('x' || left(name, 8))::bit(32)::int) FROM pg_ls_waldir()
             WHERE name ~ '^[0-9A-F]{8}([.]history|[0-9A-F]{16})'))
     ELSE ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int END,
-    (SELECT system_identifier FROM pg_control_system())"
+    (SELECT system_identifier FROM pg_control_system()),
+    EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '$slot'),
+    EXISTS (SELECT FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global'))"
 
-# Whether a peer that runs as primary is fenced: it was started by mistake, and haop will stop it.
-is_fenced() {  # host, port
-    [ "$(sql "$1" "$2" "$HAOP_REWIND_USER" "SELECT (pg_stat_file('$sealed', true)).size >= 0" 2>/dev/null)" = t ]
+# Whether a peer that runs as primary is fenced: it was started by mistake, and haop will stop it. With the same login
+# it sets peer_history, the history file of the peer's timeline; empty if that could not be read.
+is_fenced() {  # host, port, timeline
+    peer_history=
+    if answer=$(sql "$1" "$2" "$HAOP_REWIND_USER" "SELECT (pg_stat_file('$sealed', true)).size IS NOT NULL" \
+        "$(history_query "$3")" 2>/dev/null); then peer_history=${answer#[tf]} peer_history=${peer_history#?}; fi
+    case $answer in t*) ;; *) false ;; esac
+}
+
+history_query() {  # timeline
+    if [ "$1" -gt 1 ]; then printf "SELECT convert_from(pg_read_binary_file('pg_wal/%08X.history'), 'UTF8')" "$1"; fi
 }
 
 # Sets primary (its name, or empty), primary_host, primary_port, primary_timeline, and highest, the highest timeline of
 # all peers. Comparing numbers is enough: a higher timeline is a later promotion, and two primaries on one timeline are
-# an error.
+# an error. Also sets primary_history (or empty), primary_has_slot and primary_has_spaces (t or f).
 find_primary() {
     primary='' primary_timeline=0 highest=0
     while read -r name host port; do
         if [ -z "$name" ] || [ "$name" = "$HAOP_NODE" ]; then continue; fi
         answer=$(sql "$host" "$port" "$HAOP_MONITOR_USER" "$peer_query" 2>/dev/null) || continue
-        read -r role timeline system <<ANSWER
+        read -r role timeline system has_slot has_spaces <<ANSWER
 $answer
 ANSWER
         if [ -f "$identity" ] && [ "$system" != "$(cat "$identity")" ]; then
@@ -33,7 +45,7 @@ ANSWER
         fi
         if [ "$timeline" -gt "$highest" ]; then highest=$timeline; fi
         if [ "$role" != primary ]; then continue; fi
-        if is_fenced "$host" "$port"; then
+        if is_fenced "$host" "$port" "$timeline"; then
             log_line WARNING "ignore $name: it is fenced, but runs as primary"
             continue
         fi
@@ -42,6 +54,7 @@ ANSWER
         fi
         if [ "$timeline" -gt "$primary_timeline" ]; then
             primary=$name primary_host=$host primary_port=$port primary_timeline=$timeline
+            primary_history=$peer_history primary_has_slot=$has_slot primary_has_spaces=$has_spaces
         fi
     done <<NODES
 $nodes
@@ -72,7 +85,8 @@ slot_state() {  # wal_status of this node's slot, and whether it is active; noth
         "SELECT coalesce(wal_status, 'unreserved'), active FROM pg_replication_slots WHERE slot_name = '$slot'"
 }
 
-ensure_slot() {
+ensure_slot() {  # keep or renew: what to do with a slot that is lost
+    if [ "$1" = keep ] && [ "$primary_has_slot" = t ]; then return; fi
     state=$(slot_state) || refuse "$primary stopped answering"
     tries=0
     # After a network failure the primary needs a while to notice that the standby is disconnected.

@@ -14,6 +14,7 @@ SPACES
 }
 
 check_tablespaces_of_primary() {
+    if [ "$primary_has_spaces" = f ]; then return; fi
     spaces=$(query_primary "$HAOP_MONITOR_USER" "SELECT spcname, pg_tablespace_location(oid) FROM pg_tablespace
         WHERE pg_tablespace_location(oid) LIKE '/%'") || refuse "$primary stopped answering"
     refuse_external_tablespaces "$primary" "$spaces"

@@ -17,11 +17,9 @@ replayed_timeline() {
 
 # Sets history: the earlier timelines of the primary and their ends, one line each.
 read_history() {
-    history=
-    if [ "$primary_timeline" -eq 1 ]; then return; fi
-    file=pg_wal/$(printf '%08X' "$primary_timeline").history
-    history=$(query_primary "$HAOP_REWIND_USER" \
-        "SELECT convert_from(pg_read_binary_file('$file'), 'UTF8')") ||
+    history=$primary_history
+    if [ "$history" ] || [ "$primary_timeline" -eq 1 ]; then return; fi
+    history=$(query_primary "$HAOP_REWIND_USER" "$(history_query "$primary_timeline")") ||
         refuse "cannot read the history file of timeline $primary_timeline on $primary"
 }
 
