@@ -4,6 +4,7 @@ Begin with `Cluster.of` in this file; `feature.py` has the hooks for features.
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -20,6 +21,7 @@ from haop.model.config.table import nearest
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 from haop.postgres.accounts import Accounts
+from haop.postgres.connection import BoundedConnection
 from haop.project import CONFIG, ENV, Project, Secrets
 from haop.runtimes.base import Runtime
 
@@ -75,10 +77,11 @@ class Cluster:
 
     def services(self) -> Mapping[str, Service]:
         """The nodes, then the sidecars."""
-        nodes = self.engine.services()
+        return {**self.engine.services(), **{name: self.sidecar(name) for name in self.project.spec.sidecars}}
+
+    def sidecar(self, name: str) -> Service:
+        """The service of one sidecar. Much quicker than `services`, which checks the certificate of each node."""
         spec = self.project.spec
-        if not spec.sidecars:
-            return nodes
         ca_file = self.project.tls / "ca.crt"
         service_network = spec.deployment.has_service_network
         surroundings = SidecarContext(
@@ -102,10 +105,11 @@ class Cluster:
             tls=self.project.tls,
             certify=partial(_certificate, self.project.tls),
         )
-        return {
-            **nodes,
-            **{name: replace(each.service(surroundings), name=name) for name, each in spec.sidecars.items()},
-        }
+        return replace(spec.sidecars[name].service(surroundings), name=name)
+
+    def connected(self, node: str) -> AbstractContextManager[BoundedConnection]:
+        """A superuser session on a node. The caller must not change session settings: see `Sessions`."""
+        return self.accounts.sessions.connected(self.runtime.endpoint(node), self.accounts.admin)
 
     def settings(self) -> str:
         """The rendered `postgresql.conf`."""

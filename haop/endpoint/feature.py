@@ -102,7 +102,7 @@ def _is_running(cluster: Cluster, name: str) -> bool:
 def _run_command(cluster: Cluster, name: str, *arguments: str) -> None:
     try:
         if _is_running(cluster, name):
-            cluster.runtime.run_script(cluster.services()[name], *arguments)
+            cluster.runtime.run_script(cluster.sidecar(name), *arguments)
     except HaopError as error:
         _LOG.debug("%s %s: %s", name, arguments[0], error.message)
 

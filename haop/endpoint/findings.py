@@ -7,10 +7,12 @@ from datetime import datetime, timedelta
 from haop.cluster import Cluster
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError
+from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.finding import Finding, Severity
-from haop.model.service import State
+from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
+from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK
 
 RESTART = "guard restart"  # in the audit trail
@@ -26,7 +28,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     name = PrimaryEndpoint.name
     if name in cluster.project.spec.sidecars and cluster.runtime.state(name).state is State.RUNNING:
-        if why := problem(cluster):
+        if why := None if _serves_application(cluster) else problem(cluster):
             yield Finding(
                 code="endpoint-refused",
                 severity=Severity.ERROR,
@@ -57,15 +59,25 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 def problem(cluster: Cluster) -> str | None:
     """Why the running endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
     try:
-        in_recovery = cluster.runtime.run_script(cluster.services()[PrimaryEndpoint.name], "check")
+        in_recovery = cluster.runtime.run_script(cluster.sidecar(PrimaryEndpoint.name), "check")
     except HaopError as error:
         return one_line(error.message.rpartition("failed: ")[2])
     return "it leads to a standby" if in_recovery.strip() != "f" else None
 
 
+def _serves_application(cluster: Cluster) -> bool:
+    """Whether a login at its port on this machine reaches a primary. Several times as fast as `problem`."""
+    endpoint = cluster.project.spec.endpoint
+    if not (endpoint and endpoint.port and endpoint.listen in {LOOPBACK, EVERY_ADDRESS}):
+        return False
+    with suppress(HaopError), connected(Endpoint(LOOPBACK, endpoint.port), cluster.accounts.application) as session:
+        return session.execute("SELECT pg_catalog.pg_is_in_recovery()").fetchone() == (False,)
+    return False
+
+
 def _is_outdated(cluster: Cluster) -> bool:
     """Whether the endpoint's container, which haop does not create, has old settings or an old script."""
-    service = cluster.services()[PrimaryEndpoint.name]
+    service = cluster.sidecar(PrimaryEndpoint.name)
     wanted = f"{service.environment['HAOP_SCRIPT']} {service.environment['HAOP_ALLOW']}"
     with suppress(HaopError):
         return cluster.runtime.run_script(service, "settings").split() != wanted.split()

@@ -17,7 +17,7 @@ from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Un
 from haop.model.text import size
 from haop.postgres import observe, replication
 from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, Login, Sessions, Unanswered, connected
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK
@@ -38,7 +38,7 @@ class Nodes:
         self.accounts = accounts
         self.secrets = secrets
         self.sync = project.spec.durability is Durability.SYNC
-        self.sessions = Sessions()
+        self.sessions = accounts.sessions
 
     def peer_endpoints(self) -> Mapping[str, Endpoint]:
         """The address at which peers reach each node, and the source cluster of a `haop move`."""

@@ -6,7 +6,7 @@ from dataclasses import replace
 from haop.errors import BadConfiguration, Refused
 from haop.model import settings as session
 from haop.model.config.table import nearest
-from haop.postgres.connection import Login
+from haop.postgres.connection import Login, Sessions
 from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, Project, Secrets, require_usable
 
@@ -19,6 +19,7 @@ class Accounts:
         self._secrets = secrets
         self._env = project.root / ENV
         self._authority = project.tls / "ca.crt"
+        self.sessions = Sessions()  # the superuser's
 
     @property
     def admin(self) -> Login:
