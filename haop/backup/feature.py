@@ -1,15 +1,16 @@
-"""The hooks of backups in `haop up`, and their findings in `haop status`."""
+"""The hooks of backups in `haop up`, and their findings in `haop status`.
+
+Each hook imports what it needs: `haop status` loads this module also for a cluster without backups.
+"""
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from haop.backup import commands, folder
 from haop.backup.config import Archive
-from haop.backup.recovery import discard_staged_copy, forget_staged_copy
-from haop.backup.repository import Health
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import HaopError
@@ -21,6 +22,9 @@ from haop.model.text import elapsed, size
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
+if TYPE_CHECKING:
+    from haop.backup.repository import Health
+
 _MAX_ARCHIVE_DELAY = timedelta(minutes=2)
 _MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has at least one a day
 _MAX_OFFSITE_DELAY = timedelta(minutes=15)
@@ -30,19 +34,29 @@ _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
 
 class BackupFeature(Feature):
     def before_up(self, cluster: Cluster) -> None:
+        from haop.backup import folder  # noqa: PLC0415 - see above
+
         folder.check(cluster)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        from haop.backup import folder  # noqa: PLC0415 - see above
+
         folder.check_on_host(cluster)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        from haop.backup.recovery import discard_staged_copy  # noqa: PLC0415 - see above
+
         discard_staged_copy(cluster, progress)
 
     def after_deletion(self, cluster: Cluster) -> None:
+        from haop.backup.recovery import forget_staged_copy  # noqa: PLC0415 - see above
+
         if not cluster.project.spec.adopted:  # that volume stays
             forget_staged_copy(cluster)
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
+        from haop.backup import commands  # noqa: PLC0415 - see above
+
         return commands.keep_findings(cluster.project.spec)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
@@ -50,6 +64,8 @@ class BackupFeature(Feature):
         archive = cluster.project.spec.sidecars.get(Archive.name)
         if not isinstance(archive, Archive) or cluster.runtime.state(Archive.name).state is not State.RUNNING:
             return
+        from haop.backup import commands  # noqa: PLC0415 - see above
+
         if _shares_disk(cluster, archive.repository):
             yield Finding(
                 code="backup-disk",
@@ -99,7 +115,7 @@ def _shares_disk(cluster: Cluster, repository: str) -> bool:
     return False
 
 
-def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) -> Iterator[Finding]:
+def assess(found: "Health", now: datetime, *, has_primary: bool, scheduled: bool) -> Iterator[Finding]:
     """The findings for the status that the backup service reports. Pure."""
     yield from _second_writers(found, now)
     if not found.restorable:
@@ -178,7 +194,7 @@ def assess(found: Health, now: datetime, *, has_primary: bool, scheduled: bool) 
         )
 
 
-def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
+def _second_writers(found: "Health", now: datetime) -> Iterator[Finding]:
     if found.conflict:
         yield Finding(
             code="backup-second-writer",

@@ -3,35 +3,17 @@
 import atexit
 import gc
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from importlib import import_module
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 import typer
 
 from haop import __version__
 from haop.cli import habits, json_output, terminal, values
-from haop.cli.commands import (
-    adopt,
-    backup,
-    cluster,
-    connect,
-    demo,
-    diagnostics,
-    guard,
-    logs,
-    monitoring,
-    move,
-    restore,
-    roles,
-    salvage,
-    setup,
-    support,
-    upgrade,
-)
-from haop.cli.drill import commands as drill
-from haop.cli.help import Group
+from haop.cli.help import HabitGroup
 from haop.errors import HaopError
 
 EPILOG = """Exit codes:
@@ -52,14 +34,53 @@ Examples:
   haop -C shop drill failover
 """
 
+# The commands in the order of the manual, and their modules below haop.cli.
+# Building all commands would take a tenth of `haop status`.
+_MODULES = {
+    "init join render": "commands.setup",
+    "adopt": "commands.adopt",
+    "up restart down status": "commands.cluster",
+    "check doctor": "commands.diagnostics",
+    "metrics": "commands.monitoring",
+    "switchover failover rejoin rebuild acknowledge": "commands.roles",
+    "move": "commands.move",
+    "logs events": "commands.logs",
+    "psql dsn": "commands.connect",
+    "restore copy restore-point": "commands.restore",
+    "demo": "commands.demo",
+    "explain report": "commands.support",
+    "upgrade": "commands.upgrade",
+    "backup": "commands.backup",
+    "drill": "drill.commands",
+    "export": "commands.move",
+    "guard": "commands.guard",
+    "notify": "commands.monitoring",
+    "salvage": "commands.salvage",
+}
 
-class HabitGroup(Group):
-    """Names haop's form of a command that it does not have."""
 
-    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if not ctx.resilient_parsing and (error := habits.unknown_command(ctx, args[0], self.commands)):
-            raise error
-        return super().resolve_command(ctx, args)
+class _Commands(Mapping[str, Any]):
+    """The commands of `haop`. A module is imported, and its commands are built, when one of them is looked up."""
+
+    def __init__(self, built: Mapping[str, Any]) -> None:
+        self._built = dict(built)
+        self._modules = {name: module for names, module in _MODULES.items() for name in names.split()}
+        self._names = [*built, *self._modules]
+
+    def __getitem__(self, name: str) -> Any:
+        if name not in self._built:
+            module, part = self._modules[name], typer.Typer(rich_markup_mode=None)
+            import_module(f"haop.cli.{module}").register(part)
+            group = typer.main.get_group(part)
+            values.read_leniently(group)
+            self._built.update(group.commands)
+        return self._built[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._names)
+
+    def __len__(self) -> int:
+        return len(self._names)
 
 
 class RootGroup(HabitGroup):
@@ -68,6 +89,7 @@ class RootGroup(HabitGroup):
     def __init__(self, **arguments: Any) -> None:
         super().__init__(**arguments)
         values.read_leniently(self)
+        self.commands = cast("Any", _Commands(self.commands))
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         json_output.begin(args)
@@ -157,30 +179,6 @@ def root(
     """
     ctx.obj = folder
     terminal.set_verbosity(ctx, quiet=quiet, verbose=verbose)
-
-
-for group in (
-    setup,
-    adopt,
-    cluster,
-    diagnostics,
-    monitoring,
-    roles,
-    move,
-    logs,
-    connect,
-    restore,
-    demo,
-    support,
-    upgrade,
-):
-    group.register(app)
-app.add_typer(backup.app, name="backup", cls=HabitGroup)
-app.add_typer(drill.app, name="drill", cls=HabitGroup)
-app.add_typer(move.export_app, name="export", cls=HabitGroup)
-app.add_typer(guard.app, name="guard", cls=HabitGroup)
-app.add_typer(monitoring.notify_app, name="notify", cls=HabitGroup)
-app.add_typer(salvage.app, name="salvage", cls=HabitGroup)
 
 
 def main() -> None:

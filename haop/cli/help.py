@@ -6,6 +6,8 @@ from typing import Any
 
 from typer.core import TyperGroup
 
+from haop.cli import habits
+
 TASKS = {
     "The main job": ("init", "up", "status", "drill", "logs"),
     "Connect": ("psql", "dsn"),
@@ -29,6 +31,15 @@ class Group(TyperGroup):
         for title, names in ({"Commands": summaries} if ctx.parent else _by_task(summaries)).items():
             with formatter.section(title):
                 formatter.write_dl([(name.ljust(width), summaries[name]) for name in names if name in summaries])
+
+
+class HabitGroup(Group):
+    """Names haop's form of a command that it does not have."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if not ctx.resilient_parsing and (error := habits.unknown_command(ctx, args[0], self.commands)):
+            raise error
+        return super().resolve_command(ctx, args)
 
 
 def _by_task(names: Iterable[str]) -> dict[str, tuple[str, ...]]:

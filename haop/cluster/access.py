@@ -6,7 +6,7 @@ from haop.cluster import Cluster
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
-from haop.postgres.connection import Unanswered, connected
+from haop.postgres.connection import Unanswered
 from haop.postgres.roles import READER
 
 # Findings that mean an outage for the application; all finding codes of this module.
@@ -48,7 +48,7 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
 
 def _role_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
     try:
-        with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin) as connection:
+        with cluster.connected(primary) as connection:
             limited = roles.login_limits(connection, cluster.secrets.replication_user, _haop_roles(cluster))
     except Unanswered:
         return  # the primary answered a moment ago: the next observation reports it

@@ -6,13 +6,12 @@ from datetime import UTC, datetime
 
 from haop.cluster import Cluster, certificate_expiry, limits, trends
 from haop.cluster.trends import History
-from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.finding import Finding
+from haop.model.finding import Finding, Gap
 from haop.model.server import Slot
-from haop.model.service import State
+from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable
 from haop.postgres import stats
-from haop.postgres.connection import Unanswered, connected
+from haop.postgres.connection import Unanswered
 from haop.postgres.stats import ServerStats
 
 
@@ -37,7 +36,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 def _load(cluster: Cluster, node: Reachable) -> tuple[ServerStats, tuple[Slot, ...]] | None:
     try:
-        with connected(node.endpoint, cluster.accounts.admin) as link:
+        with cluster.connected(node.name) as link:
             return stats.read(link, node.server.version_num // 10000), stats.slots(link)
     except Unanswered:
         return None  # it answered a moment ago: the next observation reports it

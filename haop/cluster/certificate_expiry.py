@@ -11,7 +11,7 @@ from pathlib import Path
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.model.diagnosis import Gap
+from haop.model.finding import Gap
 from haop.model.service import Endpoint
 
 _TIMEOUT_SECONDS = 3.0

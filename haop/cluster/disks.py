@@ -9,8 +9,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.status import ClusterStatus, NoAnswer
-from haop.postgres import examine
-from haop.postgres.connection import DISK_FULL, Unanswered
+from haop.postgres.connection import DISK_FULL, Unanswered, query
 from haop.system.clock import SYSTEM_CLOCK
 
 _ENOSPC_TEXT = "No space left on device"
@@ -22,10 +21,20 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Findings about running servers that cannot write. A primary's names no node, so that it blocks no switchover."""
     nodes = [*status.reachable]
     with ThreadPoolExecutor(len(status.nodes), thread_name_prefix="disk") as pool:
-        failures = [*pool.map(lambda node: examine.write_failure(node.endpoint, cluster.accounts.admin), nodes)]
+        failures = [*pool.map(lambda node: _write_failure(cluster, node.name), nodes)]
     for node, failure in zip(nodes, failures, strict=True):
         if failure:
             yield from _cannot_write(node.name, failure, is_primary=node in status.primaries)
+
+
+def _write_failure(cluster: Cluster, name: str) -> Unanswered | None:
+    """Why a test write to a temporary file fails; None if it succeeds."""
+    try:
+        with cluster.connected(name) as connection:
+            connection.execute(query("room"))
+    except Unanswered as error:
+        return error
+    return None
 
 
 def _cannot_write(name: str, failure: Unanswered, *, is_primary: bool) -> Iterator[Finding]:

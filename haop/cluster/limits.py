@@ -9,9 +9,9 @@ from datetime import datetime, timedelta
 
 from haop.cluster.trends import History
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Gap, Severity
 from haop.model.server import Slot
+from haop.model.service import DiskFacts
 from haop.model.text import elapsed_seconds, size
 from haop.postgres.stats import ServerStats
 

@@ -10,8 +10,8 @@ from itertools import pairwise
 from typing import Any
 
 from haop.cluster import Cluster, certificate_expiry
-from haop.model.diagnosis import DiskFacts
 from haop.model.server import Role
+from haop.model.service import DiskFacts
 from haop.postgres import observe, stats
 from haop.postgres.connection import Unanswered, connected
 from haop.project import Project

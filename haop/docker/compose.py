@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
@@ -38,6 +39,8 @@ class Compose:
     def __init__(self, file: Path, env: Path, engine: str | None = None) -> None:
         self._engine = {"DOCKER_HOST": engine} if engine else {}
         self._argv = ("docker", "compose", "--env-file", str(env), "--file", str(file), "--progress", "plain")
+        self._files = file, env
+        self._hashed: tuple[list[bytes], dict[str, str]] | None = None  # the files, and their services' hashes
 
     def run(self, *arguments: str, report: Callable[[str], None]) -> None:
         """Run a Compose command; `report` receives each line of its progress.
@@ -61,8 +64,13 @@ class Compose:
 
     def hashes(self) -> dict[str, str]:
         """The hash of each service's configuration, as in the labels of Compose's containers."""
-        output = run((*self._argv, "config", "--hash", "*"), environment=_environment() | self._engine).stdout
-        return dict(line.split() for line in output.splitlines() if line.strip())
+        contents = []
+        with suppress(OSError):  # Compose reports it
+            contents = [file.read_bytes() for file in self._files]
+        if not (contents and self._hashed and self._hashed[0] == contents):
+            output = run((*self._argv, "config", "--hash", "*"), environment=_environment() | self._engine).stdout
+            self._hashed = contents, dict(line.split() for line in output.splitlines() if line.strip())
+        return self._hashed[1]
 
 
 def pull(image: str, engine: str | None, report: Callable[[str], None]) -> None:

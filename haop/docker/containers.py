@@ -55,6 +55,7 @@ class Containers:
         self.identity = identity  # None: do not check which cluster a container belongs to
         self.clock = clock
         self._ids: dict[str, str] = {}
+        self._listed_ids: dict[str, str] = {}  # only for a first inspection, which notices if they are out of date
         self._init_pids: dict[str, int] = {}  # by service, from the last inspection; 0 if it was not running
         self._client: docker.APIClient | None = None
         self._lock = threading.Lock()
@@ -79,6 +80,8 @@ class Containers:
 
     def inspect(self, service: str) -> dict[str, Any] | None:
         """Docker's details of the container; None if it does not exist or is being removed."""
+        if listed := self._listed_ids.pop(service, None):
+            self._ids.setdefault(service, listed)
         with translate_errors(f"inspect {service}"):
             for _ in range(2):  # the second time if the container was removed or recreated meanwhile
                 if not (found := self.cached_id(service)):
@@ -144,12 +147,14 @@ class Containers:
     def _find(self, service: str) -> str | None:
         # Without one-off containers: `docker compose run db1 ...`.
         is_guest, not_oneoff = service in self._guests, "com.docker.compose.oneoff=False"
-        labels = [f"{GUEST}={self.project}"] if is_guest else [f"{_PROJECT}={self.project}", f"{_SERVICE}={service}"]
-        listed = self.client.containers(all=True, filters={"label": [*labels, not_oneoff]})
+        label = f"{GUEST if is_guest else _PROJECT}={self.project}"
+        listed = self.client.containers(all=True, filters={"label": [label, not_oneoff]})
         if is_guest:
             own = [each for each in listed if each["Labels"].get(_ADOPTED) == each["Labels"].get(_PROJECT)]
             listed = own[:1]  # the newest: Compose creates the next one before it removes the last
         else:
+            self._remember_others(listed, service)
+            listed = [each for each in listed if each["Labels"].get(_SERVICE) == service]
             self._check(listed)
         if len(listed) > 1:
             names = " and ".join(container["Names"][0].lstrip("/") for container in listed)
@@ -157,6 +162,14 @@ class Containers:
         if listed:
             self._ids[service] = listed[0]["Id"]
         return self._ids.get(service)
+
+    def _remember_others(self, listed: list[dict[str, Any]], service: str) -> None:
+        """Spare the other services a listing of their own, unless it would refuse them."""
+        names = [each["Labels"].get(_SERVICE) for each in listed]
+        for name, each in zip(names, listed, strict=True):
+            is_ours = not self.identity or each["Labels"].get(IDENTITY) == self.identity
+            if is_ours and names.count(name) == 1 and name not in {service, *self._guests, *self._ids.copy()}:
+                self._listed_ids[name] = each["Id"]
 
     def check_all(self) -> None:
         """Refuse if containers of another cluster have the same project name.

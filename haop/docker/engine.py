@@ -54,13 +54,12 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
             _require_local(address)
         _check_socket(address)
         client = docker.APIClient(**parameters, version="auto", timeout=seconds)
-        version = client.version()
+        if tuple(int(part) for part in client.api_version.split(".")) >= _OLDEST_API:
+            return client
+        version = client.version()["Version"]
     except (DockerException, requests.RequestException, OSError) as error:
         raise _connection_error(address, error) from error
-    api = tuple(int(part) for part in version["ApiVersion"].split("."))
-    if api < _OLDEST_API:
-        raise Refused(f"Docker {version['Version']} is too old", hint="haop needs 20.10 or newer: upgrade Docker")
-    return client
+    raise Refused(f"Docker {version} is too old", hint="haop needs 20.10 or newer: upgrade Docker")
 
 
 @contextmanager

@@ -9,7 +9,8 @@ from haop.docker import kernel
 from haop.docker.containers import Containers
 from haop.docker.engine import run_inside, translate_errors
 from haop.errors import HaopError
-from haop.model.diagnosis import ContainerFacts, DiskFacts, HostFacts, MountFacts
+from haop.model.diagnosis import ContainerFacts, HostFacts, MountFacts
+from haop.model.service import DiskFacts
 from haop.system.files import shipped
 
 # The data directory: file system, free kB, mode, owner.

@@ -18,8 +18,8 @@ from haop.doctor.facts import Facts
 from haop.doctor.fixes import Fix
 from haop.doctor.gather import gather
 from haop.errors import HaopError
-from haop.model.diagnosis import Check, CheckOutcome, Diagnosis, Gap, Group
-from haop.model.finding import Finding, Severity
+from haop.model.diagnosis import Check, CheckOutcome, Diagnosis, Group
+from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.project import Project
 

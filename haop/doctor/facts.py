@@ -8,9 +8,9 @@ from typing import Any
 from haop.cluster.trends import History
 from haop.doctor.gather_hosts import Rules
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import ContainerFacts, DiskFacts, EtcdMemberFacts, Gap, HostFacts, MachineFacts, ServerFacts
-from haop.model.finding import Finding
-from haop.model.service import State
+from haop.model.diagnosis import ContainerFacts, EtcdMemberFacts, HostFacts, MachineFacts, ServerFacts
+from haop.model.finding import Finding, Gap
+from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
 from haop.operations.status import Assessment
 from haop.project import Secrets

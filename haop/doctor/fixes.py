@@ -10,7 +10,8 @@ from haop.doctor.checks.servers import unknown_slots
 from haop.doctor.checks.static import owner_only
 from haop.doctor.facts import Facts
 from haop.etcd import client
-from haop.model.diagnosis import ContainerFacts, Gap
+from haop.model.diagnosis import ContainerFacts
+from haop.model.finding import Gap
 from haop.operations import render
 from haop.postgres import replication
 from haop.postgres.connection import connected

@@ -14,10 +14,10 @@ from haop.doctor import gather_hosts, gather_project
 from haop.doctor.facts import Facts
 from haop.doctor.gather_project import passwords
 from haop.errors import HaopError, Refused
-from haop.model.diagnosis import ContainerFacts, DiskFacts, Gap, MachineFacts, ServerFacts
-from haop.model.finding import Finding, not_examined
+from haop.model.diagnosis import ContainerFacts, MachineFacts, ServerFacts
+from haop.model.finding import Finding, Gap, not_examined
 from haop.model.server import Role
-from haop.model.service import State
+from haop.model.service import DiskFacts, State
 from haop.model.status import NodeStatus, Unreachable
 from haop.operations import status
 from haop.operations.status import Assessment
@@ -84,7 +84,7 @@ def _certificates(cluster: Cluster | Gap) -> Mapping[str, datetime | Gap]:
 def _unreplicated(cluster: Cluster | Gap, assessment: Assessment | Gap) -> tuple[Finding, ...]:
     if isinstance(cluster, Gap) or isinstance(assessment, Gap) or not (primary := assessment.status.primary):
         return ()
-    found = _attempt(lambda: survey(primary, assessment.status.standbys, cluster.accounts.admin))
+    found = _attempt(lambda: survey(primary, assessment.status.standbys, cluster.accounts))
     if isinstance(found, Gap):
         return (not_examined("what the standbys lack", found.why),)
     return tuple(for_doctor(cluster.project.spec, found))

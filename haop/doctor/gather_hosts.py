@@ -14,7 +14,8 @@ from haop.model.admission import HOST_PREFIX, Admitted
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.config.hosts import HostSpec, is_address, ports_on
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import EtcdMemberFacts, Gap, HostFacts
+from haop.model.diagnosis import EtcdMemberFacts, HostFacts
+from haop.model.finding import Gap
 from haop.model.service import Endpoint, State
 from haop.runtimes.hosts import ssh as reach
 from haop.runtimes.hosts.runtime import HostsRuntime

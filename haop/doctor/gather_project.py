@@ -12,7 +12,7 @@ from haop.cluster import Cluster
 from haop.doctor.facts import GitFacts, ProjectFacts, StackFacts
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
-from haop.model.diagnosis import Gap
+from haop.model.finding import Gap
 from haop.operations import render, salvage
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
 from haop.runtimes.local import preflight

@@ -15,7 +15,7 @@ from typing import Any
 
 import haop
 from haop.errors import HaopError, Refused
-from haop.project import CONFIG, ENV, Project, locks
+from haop.project import CONFIG, ENV, Project, guard_hold, locks
 from haop.system import pids, state_file
 from haop.system.clock import moment
 from haop.system.priority import Priority
@@ -91,7 +91,7 @@ class GuardLock:
     def acquire(self) -> bool:
         """Take the lock; False if another process holds it."""
         with ExitStack() as opened:
-            lock = locks.locked(self._project.root, _lock(self._project), self._record, keep_file=True)
+            lock = locks.locked(self._project.root, guard_hold.lock_file(self._project), self._record, keep_file=True)
             if (acquired := opened.enter_context(lock)) is None:
                 return False
             self._opened.close()
@@ -144,7 +144,7 @@ def hold_lock(project: Project, priority: Priority = _DEFAULT_PRIORITY) -> Itera
 
 def running_guard(project: Project) -> GuardProcess | None:
     """The running guard; None if there is none."""
-    record = locks.holder(_lock(project))
+    record = locks.holder(guard_hold.lock_file(project))
     if not record or "since" not in record:
         return None
     return GuardProcess(
@@ -317,10 +317,6 @@ def inherited_environment() -> dict[str, str]:
 
 def _status_file(project: Project) -> Path:
     return project.state / "guard" / "state.json"
-
-
-def _lock(project: Project) -> Path:
-    return project.state / "guard" / "lock"
 
 
 def _digest(project: Project) -> str:

@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
 from haop.agent.slots import INTERVAL_SECONDS, Keeper, Server, next_record, only_primary
@@ -86,6 +86,9 @@ class LogicalFeature(Feature):
     def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterator[Finding]:
         """Also without the key in haop.toml: `wal_level` may come from ALTER SYSTEM."""
         spec = cluster.project.spec
+        with suppress(HaopError), cluster.connected(switch.old) as session:  # spares two logins
+            if not session.execute("SELECT FROM pg_replication_slots WHERE slot_type = 'logical'").rowcount:
+                return
         with keeper(cluster) as slots:
             servers = slots.observe([switch.old, switch.new])
         if not (primary := servers.get(switch.old)):

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Generic, TypeAlias, TypeVar
 
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Gap, Severity
 from haop.model.server import Slot
 from haop.model.settings import Pending
 
@@ -28,14 +28,6 @@ class CheckOutcome(StrEnum):
     FOUND = "found"
     NOT_EXAMINED = "not examined"
     PASSED = "passed"
-
-
-@dataclass(frozen=True, slots=True)
-class Gap:
-    """Something that could not be examined, and the reason: "db2: stopped"."""
-
-    why: str
-    failed: bool = False  # the attempt ended in an error; else there is nothing to examine, as on a stopped node
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -190,17 +182,6 @@ class ServerFacts:
     wal_bytes: int = 0  # size of pg_wal
     skew_seconds: float = 0.0  # its clock minus haop's
     skew_within_seconds: float = 0.0  # possible error of the skew: half of the query's duration
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DiskFacts:
-    """The data directory of a node, and its disk."""
-
-    filesystem: str  # the same for nodes that share a disk
-    free_bytes: int
-    size_bytes: int
-    mode: int
-    owned: bool  # by the user that runs the server
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -26,6 +26,14 @@ class Finding:
 NOT_EXAMINED = "not-examined"
 
 
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """Something that could not be examined, and the reason: "db2: stopped"."""
+
+    why: str
+    failed: bool = False  # the attempt ended in an error; else there is nothing to examine, as on a stopped node
+
+
 def not_examined(part: str, why: str) -> Finding:
     """A part of the cluster could not be examined: its findings are missing, which does not mean that they are over."""
     return Finding(

@@ -164,3 +164,14 @@ class Endpoint:
 
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DiskFacts:
+    """The data directory of a node, and its disk."""
+
+    filesystem: str  # the same for nodes that share a disk
+    free_bytes: int
+    size_bytes: int
+    mode: int
+    owned: bool  # by the user that runs the server

@@ -22,9 +22,8 @@ from haop.etcd import client
 from haop.features import sidecar_kinds
 from haop.model.config.hosts import WATCHER
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.finding import Finding, Severity
-from haop.model.service import LogLine, Service, ServiceState, State
+from haop.model.finding import Finding, Gap, Severity
+from haop.model.service import DiskFacts, LogLine, Service, ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.monitoring.config import CLIENT_FILES
 from haop.monitoring.notifier import start_supervised

@@ -19,11 +19,10 @@ from haop.backup.repository import Health
 from haop.cluster import Cluster, certificate_expiry
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import DiskFacts
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
 from haop.model.health import assess, health
 from haop.model.server import Server
-from haop.model.service import Endpoint, ServiceState, State
+from haop.model.service import DiskFacts, Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.monitoring import messages, tracker
 from haop.monitoring.observation import Observation

@@ -66,7 +66,7 @@ def rolling(
     Raises:
         NoPrimary: the cluster is not healthy enough; nothing was restarted.
     """
-    if problem := status.blocking_finding(cluster, status.observe(cluster)):
+    if problem := status.obstacle(cluster):
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
     if only is None or any(node.name in only for node in cluster.engine.observe().primaries):
         prepare_switchover(cluster, None, progress)

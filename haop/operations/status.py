@@ -2,8 +2,10 @@
 
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
+from typing import TypeAlias
 
 from haop.cluster import Cluster, access, capacity, disks, limits
 from haop.cluster.feature import features
@@ -19,6 +21,8 @@ from haop.project import Project, intent, losses
 _LOG = logging.getLogger(__name__)
 # Replication problems of the whole cluster. Those of a single node have the node's name.
 _CLUSTER_PROBLEMS = {"no-primary", "two-primaries", "foreign-node", "interrupted"}
+
+_Parts: TypeAlias = Mapping[str, Callable[[], Iterable[Finding]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,14 +41,12 @@ def observe(cluster: Cluster) -> Assessment:
     Raises:
         HaopError: nothing can be seen: the runtime does not answer, nor does any server.
     """
-    try:
-        status = cluster.engine.observe()
-    except (HaopError, OSError) as error:
-        status = observe_servers(cluster.project.spec, cluster.runtime, cluster.accounts.admin)
-        if not any(status.reachable):
-            raise
-        return _assess(cluster, status, runtime_problem=_reason(error))
-    return _assess(cluster, status)
+    return _observe(cluster, whole=True)
+
+
+def obstacle(cluster: Cluster) -> Finding | None:
+    """Like `blocking_finding` of `observe`, but without examining the parts that cannot block a switchover."""
+    return blocking_finding(cluster, _observe(cluster, whole=False))
 
 
 def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None:
@@ -58,7 +60,19 @@ def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None
     return next((f for f in problems if f.node in nodes or f.code in _CLUSTER_PROBLEMS), None)
 
 
-def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None = None) -> Assessment:
+def _observe(cluster: Cluster, *, whole: bool) -> Assessment:
+    with cluster.accounts.sessions.reusing():
+        try:
+            status = cluster.engine.observe()
+        except (HaopError, OSError) as error:
+            status = observe_servers(cluster.project.spec, cluster.runtime, cluster.accounts.admin)
+            if not any(status.reachable):
+                raise
+            return _assess(cluster, status, _reason(error), whole=whole)
+        return _assess(cluster, status, None, whole=whole)
+
+
+def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None, *, whole: bool) -> Assessment:
     spec = cluster.project.spec
     sidecars = dict.fromkeys(spec.sidecars, ServiceState(State.UNKNOWN))
 
@@ -68,22 +82,32 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         sidecars.update({name: cluster.runtime.state(name) for name in spec.sidecars})
         return assess_containers(spec, status, sidecars)
 
-    parts: dict[str, Callable[[], Iterable[Finding]]] = {
+    of_records: _Parts = {
         "the runtime": services,
         "the record of operations": partial(_unfinished, cluster.project),
         "the record of losses": partial(losses.findings, cluster.project),
         "the engine": partial(cluster.engine.findings, status),
-        "the access of the roles": partial(access.findings, cluster, status),
-        "the disks": partial(disks.findings, cluster, status),
-        "the capacity": partial(capacity.findings, cluster, status),
-        **{f"the {feature.name} feature": partial(feature.findings, cluster, status) for feature in features()},
     }
-    findings = (*assess(spec, status), *external_files.assess(spec, status))
-    findings += tuple(finding for part, examine in parts.items() for finding in _examined(part, examine))
+    of_disks: _Parts = {"the disks": partial(disks.findings, cluster, status)}
+    of_servers: _Parts = {
+        "the access of the roles": partial(access.findings, cluster, status),
+        **of_disks,
+        "the capacity": partial(capacity.findings, cluster, status),
+    }
+    with ThreadPoolExecutor(1, "servers") as pool:  # they answer while the features are imported and ask the runtime
+        answers = pool.submit(_findings, of_servers if whole else of_disks)
+        findings = (*assess(spec, status), *external_files.assess(spec, status), *_findings(of_records))
+        hooks = features() if whole else []
+        more = _findings({f"the {each.name} feature": partial(each.findings, cluster, status) for each in hooks})
+        findings += (*answers.result(), *more)
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), sidecars)
+
+
+def _findings(parts: _Parts) -> list[Finding]:
+    return [finding for part, examine in parts.items() for finding in _examined(part, examine)]
 
 
 def _examined(part: str, examine: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:

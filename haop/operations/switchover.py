@@ -20,7 +20,7 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
         cluster.require_node(to)
     cluster.runtime.check_image()
     chosen = cluster.engine.switchover(to).plan
-    if problem := status.blocking_finding(cluster, status.observe(cluster)):
+    if problem := status.obstacle(cluster):
         raise NoPrimary(f"switchover not started: {problem.message}", hint=problem.hint)
     return chosen
 

@@ -255,11 +255,14 @@ class Sessions:
                     self._idle.popitem()[1].close()
 
     @contextmanager
-    def connected(self, endpoint: Endpoint, login: Login) -> Iterator[BoundedConnection]:
+    def connected(
+        self, endpoint: Endpoint, login: Login, *, answer_seconds: float = ANSWER_SECONDS
+    ) -> Iterator[BoundedConnection]:
         """Like `connection.connected`, always with the same login. After an error a session is not used again."""
         with ExitStack() as closing:
             session = self._take(endpoint) or opened(endpoint, login)
             closing.callback(session.close)
+            session.answer_seconds = answer_seconds
             try:
                 yield session
             except psycopg.Error as error:

@@ -1,4 +1,4 @@
-"""Diagnostic queries: the facts for `haop doctor`, `pg_hba.conf`, and whether the server can write."""
+"""Diagnostic queries: the facts for `haop doctor` and `pg_hba.conf`."""
 
 from dataclasses import replace
 from typing import Any
@@ -9,7 +9,7 @@ from haop.errors import ConnectionFailed
 from haop.model.diagnosis import HbaRule, ServerFacts
 from haop.model.service import Endpoint
 from haop.postgres import settings, stats
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, query
+from haop.postgres.connection import BoundedConnection, Login, connected, query
 from haop.system.clock import SYSTEM_CLOCK
 
 _SECONDS = 10.0
@@ -71,13 +71,3 @@ def hba_rules(connection: BoundedConnection) -> tuple[HbaRule, ...]:
     """The rules of `pg_hba.conf`, in order. Raises the driver's errors."""
     with connection.cursor(row_factory=dict_row) as cursor:
         return tuple(HbaRule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))
-
-
-def write_failure(endpoint: Endpoint, admin: Login) -> Unanswered | None:
-    """Why a test write to a temporary file fails; None if it succeeds."""
-    try:
-        with connected(endpoint, admin) as connection:
-            connection.execute(query("room"))
-    except Unanswered as error:
-        return error
-    return None

@@ -144,6 +144,11 @@ def reason(project: Project) -> str | None:
     return f"`haop {record.get('command')}` is running" if record and record.get("command") != _GUARD else None
 
 
+def will_act(project: Project) -> bool:
+    """Whether a guard runs and is not paused, so that it acts once no command is running."""
+    return locks.holder(lock_file(project)) is not None and not paused(project)
+
+
 def holder(project: Project) -> Mapping[str, Any] | None:
     """The record of the running guard or command that has the right to move the primary; None if there is none."""
     return locks.holder(_acting_file(project))
@@ -191,6 +196,11 @@ def down_since(project: Project) -> datetime | None:
     """The time of the last `haop down`, if no `haop up` in this folder has succeeded since."""
     pause = paused(project)
     return datetime.fromisoformat(pause.at) if pause and pause.why == DOWN else None
+
+
+def lock_file(project: Project) -> Path:
+    """The lock that the guard holds as long as it runs."""
+    return _file(project.root, "lock")
 
 
 def _acting_file(project: Project) -> Path:

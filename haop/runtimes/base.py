@@ -9,8 +9,8 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from haop.errors import HaopError, Refused
-from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Service, ServiceState
+from haop.model.finding import Gap
+from haop.model.service import DiskFacts, Endpoint, Exit, Job, LastExit, LogLine, Service, ServiceState
 from haop.runtimes import work
 from haop.system.progress import Work
 
@@ -198,6 +198,10 @@ class Runtime(Protocol):
 
     def check_programs(self, settings: str, step: Step) -> None:
         """Get the nodes' programs, and refuse settings that they reject. The data may be of another version."""
+        return
+
+    def prepare_create(self) -> None:
+        """Do the slow reading of the next `create`, while there is time. Changes nothing, and raises nothing."""
         return
 
     def follow_tag(self) -> None:

@@ -8,11 +8,11 @@ from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback, Promotion, Switch
 from haop.errors import HaopError
 from haop.model.finding import Finding, not_examined
+from haop.project import guard_hold
 from haop.unreplicated import findings, statistics
 from haop.unreplicated.survey import survey
 
-# The guard is idle while a command runs, so a command leaves larger databases to it.
-_ANALYSE_SECONDS = 5.0
+_ANALYSE_SECONDS = 5.0  # without a guard; `haop doctor` names the tables that are left
 
 
 class UnreplicatedFeature(Feature):
@@ -20,7 +20,7 @@ class UnreplicatedFeature(Feature):
         status, why = cluster.engine.observe(), "the primary or the standby does not answer"
         if status.primary and (standbys := [node for node in status.standbys if node.name == switch.new]):
             try:
-                found = survey(status.primary, standbys, cluster.accounts.admin)
+                found = survey(status.primary, standbys, cluster.accounts)
                 return findings.for_switchover(cluster.project.spec, found)
             except HaopError as error:
                 why = error.message
@@ -48,6 +48,8 @@ FEATURE = UnreplicatedFeature()
 
 
 def _analyse(cluster: Cluster) -> None:
+    if guard_hold.will_act(cluster.project):  # it analyses after every promotion
+        return
     with suppress(HaopError):  # the promotion is done; `haop doctor` names the tables that are left
         if primary := cluster.engine.observe().primary:
             statistics.restore(primary, cluster.accounts.admin, _ANALYSE_SECONDS)

@@ -2,13 +2,15 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 
 import psycopg
 
 from haop.model.status import Reachable
 from haop.postgres import stats
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, query
+from haop.postgres.accounts import Accounts
+from haop.postgres.connection import BoundedConnection, Unanswered, connected, query
 from haop.unreplicated import statistics
 
 _SECONDS = 5.0
@@ -35,20 +37,20 @@ class Survey:
     unexamined: Mapping[str, str]  # why, for each database that did not answer
 
 
-def survey(primary: Reachable, standbys: Iterable[Reachable], admin: Login) -> Survey:
+def survey(primary: Reachable, standbys: Iterable[Reachable], accounts: Accounts) -> Survey:
     """Examine every database of the primary, then each server.
 
     Raises:
         Unanswered: a server did not answer.
     """
-    with connected(primary.endpoint, admin, answer_seconds=_SECONDS) as connection:
+    with _connected(primary, accounts) as connection:
         databases = statistics.databases(connection)
         rows = connection.execute(query("unreplicated/server")).fetchall()
     files: dict[str, str] = {}
     unexamined = {}
     for database in databases:
         try:
-            with connected(primary.endpoint, replace(admin, database=database), answer_seconds=_SECONDS) as connection:
+            with _connected(primary, accounts, database) as connection:
                 rows += _objects(connection, primary, database)
                 files.update(connection.execute(query("unreplicated/files")).fetchall())
         except Unanswered as error:
@@ -59,10 +61,18 @@ def survey(primary: Reachable, standbys: Iterable[Reachable], admin: Login) -> S
     return Survey(
         objects=dict(objects),
         files=files,
-        primary=_own(primary, admin, files),
-        standbys=[_own(standby, admin, files) for standby in standbys],
+        primary=_own(primary, accounts, files),
+        standbys=[_own(standby, accounts, files) for standby in standbys],
         unexamined=unexamined,
     )
+
+
+def _connected(
+    node: Reachable, accounts: Accounts, database: str = "postgres"
+) -> AbstractContextManager[BoundedConnection]:
+    if database == accounts.admin.database:
+        return accounts.sessions.connected(node.endpoint, accounts.admin, answer_seconds=_SECONDS)
+    return connected(node.endpoint, replace(accounts.admin, database=database), answer_seconds=_SECONDS)
 
 
 def _objects(connection: BoundedConnection, primary: Reachable, database: str) -> list[tuple[str, str]]:
@@ -73,8 +83,8 @@ def _objects(connection: BoundedConnection, primary: Reachable, database: str) -
     return [(kind, f"{database}.{name}" if kind.endswith(("table", "sequence")) else name) for kind, name in rows]
 
 
-def _own(node: Reachable, admin: Login, paths: Iterable[str]) -> Own:
-    with connected(node.endpoint, admin, answer_seconds=_SECONDS) as connection:
+def _own(node: Reachable, accounts: Accounts, paths: Iterable[str]) -> Own:
+    with _connected(node, accounts) as connection:
         return Own(
             node=node.name,
             settings=dict(connection.execute(query("unreplicated/altered")).fetchall()),

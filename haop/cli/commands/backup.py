@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli.help import HabitGroup
 from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
 
 if TYPE_CHECKING:
@@ -20,6 +21,10 @@ app = typer.Typer(
     help="Take a backup now; list, verify, keep or remove backups. To restore one: haop restore.",
     epilog="\b\nExamples:\n  haop backup\n  haop backup --full\n  haop backup list\n",
 )
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="backup", cls=HabitGroup)
 
 
 @app.callback(invoke_without_command=True)

@@ -4,11 +4,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from haop.cli import options
+from haop.cli import defer_collection, options
 from haop.cli.commands import restore_options
-from haop.cli.commands.guard import offer_install
 from haop.cli.commands.restore_options import LineOption, LsnOption, NameOption, TimeOption
-from haop.cli.commands.setup import warn_about_git_clean
 from haop.cli.options import JsonOption, YesOption, confirm, node_argument, open_cluster
 from haop.errors import Refused
 
@@ -74,6 +72,8 @@ def up(
       haop up --from-backup   after the loss of all nodes
       haop up --from-backup --to-time "2026-01-31 12:00"
     """
+    from haop.cli.commands.guard import offer_install
+    from haop.cli.commands.setup import warn_about_git_clean
     from haop.cli.output.console import ERR, Steps, warn
     from haop.operations import render
     from haop.operations.up import up as operation
@@ -227,6 +227,8 @@ def status(
       haop status --watch
       haop status --json | jq .primary
     """
+    if not watch:
+        defer_collection()
     from haop.operations.status import observe
 
     if watch and as_json:

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli.help import HabitGroup
 from haop.cli.options import JsonOption, load_project, open_cluster
 
 if TYPE_CHECKING:
@@ -19,6 +20,10 @@ app = typer.Typer(
     help="Manage automatic failover.\n\nThe guard replaces a failed primary, and rejoins it as a standby.",
     epilog="\b\nExamples:\n  haop guard status\n  haop guard pause --for 30m --why 'kernel update'\n",
 )
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="guard", cls=HabitGroup)
 
 
 @app.command()

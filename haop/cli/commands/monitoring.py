@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from haop.cli.help import HabitGroup
 from haop.cli.options import open_cluster, warn_of_variables
 
 notify_app = typer.Typer(
@@ -17,6 +18,7 @@ notify_app = typer.Typer(
 
 def register(app: typer.Typer) -> None:
     app.command()(metrics)
+    app.add_typer(notify_app, name="notify", cls=HabitGroup)
 
 
 def metrics(

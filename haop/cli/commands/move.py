@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.commands.setup import ALLOW_REMARK, HostOption
+from haop.cli.help import HabitGroup
 from haop.cli.options import YesOption, confirm, confirm_in_person, open_cluster
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ export_app = typer.Typer(
 
 def register(app: typer.Typer) -> None:
     app.command()(move)
+    app.add_typer(export_app, name="export", cls=HabitGroup)
 
 
 def move(

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli import defer_collection
 from haop.cli.options import (
     DryRunOption,
     JsonOption,
@@ -63,12 +64,14 @@ def switchover(
       haop switchover --dry-run
       haop switchover db2 --yes
     """
+    defer_collection()
     from haop.cli.output.console import OUT, Steps, print_json, warn
     from haop.cli.output.status import finding_text, findings_document
     from haop.operations import switchover as operation
 
     to = _standby(node, to)
     cluster = open_cluster(ctx, changing=None if dry_run else "switchover")
+    ctx.with_resource(cluster.accounts.sessions.reusing())
     plan = operation.plan(cluster, to)
     summary = f"stop {plan.old}, promote {plan.new}, make {plan.old} its standby"
     warnings = operation.warnings(cluster, plan)
@@ -128,6 +131,7 @@ def failover(
 
     to = _standby(node, to)
     cluster = open_cluster(ctx, changing=None if dry_run else "failover")
+    ctx.with_resource(cluster.accounts.sessions.reusing())
     plan = operation.plan(cluster, to, accept_loss=accept_loss)
     summary = _summary(plan)
     if not dry_run:

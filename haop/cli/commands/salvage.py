@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli.help import HabitGroup
 from haop.cli.options import JsonOption, YesOption, confirm, load_project, open_cluster
 
 if TYPE_CHECKING:
@@ -15,6 +16,10 @@ app = typer.Typer(
     help="List or delete WAL that a rewind or a rebuild discarded.\n\nIt is kept in .haop/salvage/.",
     epilog="\b\nExamples:\n  haop salvage list\n  haop salvage remove --older 90d\n",
 )
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="salvage", cls=HabitGroup)
 
 
 @app.command("list")

@@ -8,6 +8,7 @@ from haop.cli import options as cli_options
 from haop.cli.drill import alert, history
 from haop.cli.drill import run as drill_run
 from haop.cli.drill.run import Fault, RunOptions, runs_drills
+from haop.cli.help import HabitGroup
 from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
 
 app = typer.Typer(
@@ -16,6 +17,10 @@ app = typer.Typer(
     help="Cause a failure on purpose, and measure its effect on clients.",
     epilog="\b\nExamples:\n  haop drill failover --yes\n  haop drill suite\n  haop drill show last\n",
 )
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="drill", cls=HabitGroup)
 
 
 @app.callback()

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator
 
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Gap, Group, Results, Symptom
-from haop.model.finding import NOT_EXAMINED, Finding
+from haop.model.diagnosis import Check, Group, Results, Symptom
+from haop.model.finding import NOT_EXAMINED, Finding, Gap
 from haop.pooler.config import poolers
 
 _SECOND_PRIMARY = "An old primary that starts again accepts writes that no other node has."

@@ -9,7 +9,8 @@ from haop.doctor.facts import Facts
 from haop.endpoint.config import PrimaryEndpoint
 from haop.features import sidecars_with_data
 from haop.model.config.sections import layout
-from haop.model.diagnosis import Check, ContainerFacts, Gap, Group, MountFacts, Results, checking, error, info, warning
+from haop.model.diagnosis import Check, ContainerFacts, Group, MountFacts, Results, checking, error, info, warning
+from haop.model.finding import Gap
 
 _check = partial(checking, Group.CONTAINERS)
 _RESTART_ALWAYS = "`restart: always` starts an old primary again as a second one."

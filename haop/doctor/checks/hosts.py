@@ -5,7 +5,8 @@ from functools import partial
 from haop.doctor.facts import Facts
 from haop.model.config.hosts import PACES, VOTER, watchdog_hint
 from haop.model.config.spec import Durability
-from haop.model.diagnosis import Check, EtcdMemberFacts, Gap, Group, Results, checking, error, info, warning
+from haop.model.diagnosis import Check, EtcdMemberFacts, Group, Results, checking, error, info, warning
+from haop.model.finding import Gap
 
 _check = partial(checking, Group.CLUSTER, runtime="hosts")
 _SLOW_DISK_SECONDS = 0.01  # the limit in etcd's documentation, "Hardware recommendations"

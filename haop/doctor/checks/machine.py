@@ -5,18 +5,8 @@ from functools import partial
 from haop.cluster import limits
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import (
-    Check,
-    ContainerFacts,
-    Gap,
-    Group,
-    Results,
-    ServerFacts,
-    checking,
-    error,
-    warning,
-)
-from haop.model.finding import Severity
+from haop.model.diagnosis import Check, ContainerFacts, Group, Results, ServerFacts, checking, error, warning
+from haop.model.finding import Gap, Severity
 
 _check = partial(checking, Group.MACHINE)
 

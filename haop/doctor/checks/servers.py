@@ -5,7 +5,8 @@ from functools import partial
 
 from haop.doctor.facts import Facts
 from haop.model.config.spec import slot_of
-from haop.model.diagnosis import Check, Gap, Group, HbaRule, Results, ServerFacts, checking, error, warning
+from haop.model.diagnosis import Check, Group, HbaRule, Results, ServerFacts, checking, error, warning
+from haop.model.finding import Gap
 from haop.model.server import Slot
 from haop.postgres import roles
 from haop.postgres.connection import REJECTED

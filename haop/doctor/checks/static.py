@@ -9,7 +9,8 @@ from haop.cluster import orphans
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
 from haop.model.config.spec import ClusterSpec, Durability, node_image
-from haop.model.diagnosis import Check, Gap, Group, Results, Symptom, checking, error, info, warning
+from haop.model.diagnosis import Check, Group, Results, Symptom, checking, error, info, warning
+from haop.model.finding import Gap
 from haop.operations import salvage
 
 _check = partial(checking, Group.PROJECT)

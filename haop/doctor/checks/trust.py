@@ -7,8 +7,8 @@ from dataclasses import replace
 from haop.cluster import limits
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Gap, Group, Results, checking, info, warning
-from haop.model.finding import Severity
+from haop.model.diagnosis import Check, Group, Results, checking, info, warning
+from haop.model.finding import Gap, Severity
 from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -2,8 +2,8 @@
 
 from haop.doctor.checks.cluster import symptom
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Gap, Group, Results
-from haop.model.finding import NOT_EXAMINED
+from haop.model.diagnosis import Check, Group, Results
+from haop.model.finding import NOT_EXAMINED, Gap
 
 _UNLOGGED = "Their contents are not in WAL, so no standby has them (PostgreSQL's manual, 'CREATE TABLE')."
 _COUNTERS = "Each server counts for itself (PostgreSQL's manual, 'The Cumulative Statistics System')."

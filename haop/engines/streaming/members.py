@@ -442,7 +442,7 @@ def stopped(
                 final_since = SYSTEM_CLOCK.monotonic()
             return final_since is not None and SYSTEM_CLOCK.monotonic() - final_since > _ARCHIVE_SECONDS
 
-        wait_until(is_done, deadline=math.inf, pause=0.01, waiting_for=f"{name} to stop")  # `stopping` has the deadline
+        wait_until(is_done, deadline=math.inf, pause=0.004, waiting_for=f"{name} to stop")  # `stopping` has a deadline
         killed = not dead and not stopping.done()
         if killed:
             members.runtime.kill(name)

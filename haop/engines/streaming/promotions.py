@@ -131,7 +131,7 @@ class Promotions:
             _LOG.warning("cannot write %s: %s", path, error.strerror)
 
 
-def await_fence(data: Data, name: str, fence: Future[None], note: EventCallback) -> None:
+def await_fence(data: Data, name: str, fence: Future[None], note: EventCallback, *, dead: bool = False) -> None:
     """Wait until a node can no longer accept writes. Its runtime may complete the fence later.
 
     Args:
@@ -139,6 +139,7 @@ def await_fence(data: Data, name: str, fence: Future[None], note: EventCallback)
         name: of the node.
         fence: the fence operation in progress.
         note: called with "fenced", and with any later error.
+        dead: `Data.fence_dead` has already succeeded.
 
     Raises:
         HaopError: the node is not fenced: promote no standby.
@@ -150,7 +151,7 @@ def await_fence(data: Data, name: str, fence: Future[None], note: EventCallback)
 
     while not fence.done():
         with suppress(HaopError):  # the fence operation will raise the same error
-            if data.fence_dead(name):
+            if dead or data.fence_dead(name):
                 fence.add_done_callback(report_error)
                 break
         wait([fence], timeout=_PROBE_SECONDS)

@@ -36,7 +36,7 @@ class Switchover:
         self._runtime = members.runtime
         self._to = to
         self._on_event: EventCallback = ignore_event
-        self._stopping = self._promoting = False
+        self._stopping = self._dead = self._promoting = False
 
     @cached_property
     def plan(self) -> Switch:
@@ -59,7 +59,8 @@ class Switchover:
 
     def _run(self, progress: Progress, note: EventCallback) -> tuple[str, ...]:
         members, project = self._members, self._members.project
-        with progress.step(f"checkpoint; {self.plan.new} catches up"):
+        with progress.step(f"checkpoint; {self.plan.new} catches up"), ThreadPoolExecutor(1, "services") as pool:
+            pool.submit(members.services)  # its first call is slow; an error recurs where the result is needed
             try:
                 self.catch_up()
             except HaopError as error:
@@ -115,7 +116,7 @@ class Switchover:
                     old,
                     seconds=_STOP_SECONDS,
                     may_kill=partial(replication.received, standby),
-                    is_dead=partial(data.fence_dead, old),
+                    is_dead=self._fence_if_dead,
                 )
                 killed = cleanup.enter_context(stop)
                 self._note("killed: archiving did not end" if killed else "stopped", old)
@@ -127,9 +128,10 @@ class Switchover:
                     pause=0.002,
                     waiting_for=f"{self.plan.new} to receive the end of {old}'s WAL at {last}",
                 )
-                promotions.await_fence(data, old, fence, self._note)
+                promotions.await_fence(data, old, fence, self._note, dead=self._dead)
                 self._require_end_at(last)
                 self._members.promote(standby, status, self.plan.new, self._note)
+                stopping = cleanup.pop_all()
         except HaopError as error:
             if not self._stopping:
                 raise _refusal(error) from error
@@ -138,7 +140,13 @@ class Switchover:
             if self._stopping:
                 self._roll_back()
             raise
-        self._members.repoint_standbys(status, self.plan.new, self._note)
+        with stopping:  # Docker needs some tenths of a second more; synchronous commits wait for the other standbys
+            self._members.repoint_standbys(status, self.plan.new, self._note)
+            self._runtime.prepare_create()
+
+    def _fence_if_dead(self) -> bool:
+        self._dead = self._members.data.fence_dead(self.plan.old)
+        return self._dead
 
     def _note(self, event: str, node: str) -> None:
         self._promoting = self._promoting or event == "promoting"

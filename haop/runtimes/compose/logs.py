@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError
-from haop.etcd import client
 from haop.model.config.hosts import VOTER
 from haop.model.service import LastExit, LogLine, Problem
 from haop.postgres import log
@@ -87,7 +86,11 @@ def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
 
 
 def _parse(lines: Iterable[str], name: str) -> Iterator[LogLine]:
-    return log.parse(map(client.as_postgres, lines) if name.startswith(VOTER) else lines, name)
+    if name.startswith(VOTER):
+        from haop.etcd import client  # noqa: PLC0415 - only clusters over hosts need it
+
+        return log.parse(map(client.as_postgres, lines), name)
+    return log.parse(lines, name)
 
 
 def _following(logs: Mapping[str, "Containers"], after: datetime | None) -> Iterator[LogLine]:

@@ -173,6 +173,10 @@ class ComposeRuntime(Runtime):
         self.provide(services)
         return self.stack.creator.all(services, self._networks.names, step)
 
+    def prepare_create(self) -> None:
+        with suppress(HaopError):
+            self.stack.compose.hashes()
+
     def address(self, name: str) -> str | None:
         found = self.stack.containers.inspect(name)
         networks = found["NetworkSettings"]["Networks"] if found else {}

@@ -18,8 +18,8 @@ import psutil
 
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.config.spec import ClusterSpec
-from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.service import Endpoint, Exit, Job, Kind, LogLine, Service, ServiceState, State
+from haop.model.finding import Gap
+from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.runtimes import fence_marker, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
