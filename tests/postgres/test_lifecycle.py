@@ -13,8 +13,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.doctor.examination import examine
-from haop.model.diagnosis import Gap
-from haop.model.finding import Severity
+from haop.model.finding import Gap, Severity
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import status

@@ -25,17 +25,16 @@ from haop.model.diagnosis import (
     CheckOutcome,
     ContainerFacts,
     Diagnosis,
-    DiskFacts,
     EtcdMemberFacts,
-    Gap,
     HbaRule,
     HostFacts,
     MachineFacts,
     MountFacts,
     ServerFacts,
 )
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
+from haop.model.service import DiskFacts
 from haop.model.settings import Pending
 from haop.operations.status import Assessment
 from haop.postgres.connection import reason

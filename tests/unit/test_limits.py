@@ -9,9 +9,9 @@ import pytest
 from haop.cluster import limits, trends
 from haop.cluster.trends import Counters, History, Sample
 from haop.model.config.hosts import HostSpec, HostsSpec
-from haop.model.diagnosis import DiskFacts, Gap
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
+from haop.model.service import DiskFacts
 from haop.operations.status import Assessment, blocking_finding
 from haop.postgres.stats import ServerStats
 from tests.observed import NOW, cluster, haop_toml, primary, slot, standby
