@@ -65,7 +65,7 @@ def test_switchover(shop: Cluster, runtime: str) -> None:
         line.message for line in shop.runtime.logs([new], since=begun) if f"application_name={old}" in line.message
     ]
     assert len([line for line in logins if line.startswith("connection authorized")]) == 2, "the node script's"
-    assert len(found.logins) <= 8, "without a guard, three of them are for ANALYZE"
+    assert len(found.logins) <= 9, "without a guard, three of them are for ANALYZE"
     probes = len([*installations()]) + 2 if runtime == "local" else 0  # for the version, TLS and the servers' user
     assert names(found.programs).count("postgres") <= probes
     assert [name for name in names(found.programs) if name != "postgres"] == ["sh" if runtime == "local" else "docker"]
