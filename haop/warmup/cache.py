@@ -37,10 +37,10 @@ class Batch(NamedTuple):
     pages: list[int]
 
 
-def is_worth_warming(standby: Endpoint, admin: Login) -> bool:
+def is_worth_warming(standby: BoundedConnection) -> bool:
     """Whether the cache and the data are large enough, and the server has both extensions."""
-    with connected(standby, admin, answer_seconds=_BATCH_SECONDS) as connection:
-        return connection.execute(query("warmup/worthwhile"), [_LEAST_BYTES]).fetchone() == (True,)
+    standby.answer_seconds = _BATCH_SECONDS
+    return standby.execute(query("warmup/worthwhile"), [_LEAST_BYTES]).fetchone() == (True,)
 
 
 def warm(primary: Endpoint, standby: Endpoint, admin: Login, say: Callable[[str], None]) -> None:

@@ -18,11 +18,12 @@ class WarmupFeature(Feature):
             return
         admin = cluster.accounts.admin
         try:
-            standby = cluster.runtime.endpoint(new)
-            if cache.is_worth_warming(standby, admin):
+            with cluster.connected(new) as session:
+                is_worthwhile = cache.is_worth_warming(session)
+            if is_worthwhile:
                 with progress.step(f"warm the cache of {new}") as say:
                     if primary := cluster.engine.observe().primary:
-                        cache.warm(primary.endpoint, standby, admin, say)
+                        cache.warm(primary.endpoint, cluster.runtime.endpoint(new), admin, say)
         except HaopError as error:
             _LOG.warning("the cache of %s was not warmed: %s", new, error.message)
 
