@@ -45,8 +45,8 @@ class _ProgressConsole(_SafeConsole):
 
 # Without a terminal, lines are wide: the output goes to a file or to grep, where a table must not be cut.
 _WIDTH = None if sys.stdout.isatty() else int(os.environ.get("COLUMNS", "160"))
-OUT = _SafeConsole(highlight=False, markup=False, width=_WIDTH)
-ERR = _ProgressConsole(stderr=True, highlight=False, markup=False)
+OUT = _SafeConsole(highlight=False, markup=False, emoji=False, width=_WIDTH)
+ERR = _ProgressConsole(stderr=True, highlight=False, markup=False, emoji=False)
 
 
 def start_following() -> None:
