@@ -10,7 +10,7 @@ if [ -s "$AFTER/PG_VERSION" ] && [ -e "$AFTER.adopted.conf" ]; then
         exit 3
     fi
     for slot in $SLOTS; do rm -rf "$AFTER/pg_replslot/$slot"; done  # they would keep all WAL for ever
-    rm -f "$AFTER.lock" "$AFTER.fence.room" "$AFTER.fence.why" "$(dirname "$AFTER")/restore.lock"
+    rm -f "$AFTER.lock" "$AFTER.fence.room" "$AFTER.fence.why" "$AFTER.fence.saved" "$(dirname "$AFTER")/restore.lock"
     mv "$AFTER.adopted.conf" "$AFTER/postgresql.auto.conf"
 fi
 if [ -s "$AFTER/PG_VERSION" ]; then

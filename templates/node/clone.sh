@@ -40,16 +40,7 @@ make_clone() {
 # A server that starts from a base backup may never update that point. Its checkpointer may read the point before
 # recovery has set it, and does not read it again (PostgreSQL 15 to 18: UpdateMinRecoveryPoint). So a server that
 # accepts no connections recovers the copy until it is consistent.
-recover_to_consistency() {
-    sockets=$(mktemp -d)
-    status=0
-    run_captured "${bin}postgres" -D "$side" -c "config_file=$(config_of "$side")" \
-        -c "hba_file=$HAOP_STACK/pg_hba.conf" -c listen_addresses= -c "unix_socket_directories=$sockets" \
-        -c hot_standby=off -c primary_conninfo= -c primary_slot_name= -c recovery_target=immediate \
-        -c recovery_target_action=shutdown -c logging_collector=off -c archive_mode=off || status=$?
-    rm -rf "$sockets"
-    return "$status"
-}
+recover_to_consistency() { recover_without_clients "$side" -c recovery_target=immediate; }
 
 clone() {
     make_clone

@@ -28,9 +28,16 @@ save_diverged_wal() {  # this node's timeline
     find_fork "$1"
     if [ -z "$fork" ] || ! list_segments; then return; fi
     find_end
-    if [ "$(position "$to")" -le "$(position "$fork")" ]; then return; fi
+    if [ "$(position "$to")" -le "$(position "$fork")" ] || [ "$(cat "$saved" 2>/dev/null)" = "$1 $fork $to" ]; then return; fi
     copy_segments
     name_saved_wal "$1" "$fork" "$to"
+    flush "$discarded"
+    echo "$1 $fork $to" >"$saved" || true
+}
+
+note_recovery_as_saved() {  # crash recovery has added only checkpoints, which the next attempt need not save
+    ended=$(control_value "$PGDATA" 'Latest checkpoint location')
+    echo "$mine $fork $(end_of_wal "$mine" "$ended" "$(lsn_of "$(($(position "$ended") + 8192))")")" >"$saved" || true
 }
 
 # Recovery replays a segment of an older timeline to its end, even after the point where the primary left that timeline,

@@ -16,6 +16,11 @@ unseal() {
     rm -f "$PGDATA/$sealed"
 }
 
+lift_seal() {  # for a server that only recovers; until reseal
+    seal=$(grep "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf" 2>/dev/null || true)
+    unseal
+}
+
 reseal() {
     if [ "$seal" ] && ! grep -q "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf"; then
         printf '%s\n' "$seal" >>"$PGDATA/postgresql.auto.conf"

@@ -6,6 +6,7 @@ side=$PGDATA.clone      # an incomplete clone or new cluster; renamed to the dat
                         # During a rewind: see save_common_wal
 replaced=$PGDATA.replaced  # the old data of a rebuild, until they are deleted
 discarded=$PGDATA.discarded
+saved=$fence.saved      # the WAL that an earlier attempt to rejoin has put into $discarded
 lent=$PGDATA.lent       # WAL of another node, during a promotion
 sealed=FENCED.txt
 identity=$HAOP_CLUSTER/system_identifier

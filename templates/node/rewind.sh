@@ -19,8 +19,7 @@ try_rewind() {
 }
 
 # Whether the primary's timeline begins exactly where this node has shut down, as after a switchover. pg_rewind would
-# find the same and change nothing, but only after a checkpoint of the primary, which may take minutes. After a crash
-# equal WAL is not enough: a new file may have been written before its WAL, and its name is then given to another table.
+# find the same and change nothing, but only after a checkpoint of the primary, which may take minutes.
 shut_down_at_fork() {
     if [ "$mine" -ge "$primary_timeline" ] || [ "$(control_value "$PGDATA" 'Database cluster state')" != 'shut down' ]; then return 1; fi
     read_history
@@ -36,7 +35,6 @@ shut_down_at_fork() {
 # Sets diverged, empty if pg_rewind has nothing to do. The primary writes a checkpoint first, because pg_rewind up to
 # version 15 reads its control file.
 prepare_rewind() {
-    ensure_slot keep  # before the checkpoint, which removes WAL that no slot retains
     query_primary "$HAOP_REWIND_USER" CHECKPOINT || refuse "$primary stopped answering"
     save_diverged_wal "$mine"
     if [ "$damaged" ]; then
@@ -46,8 +44,7 @@ prepare_rewind() {
         mark_stranded "its timeline $mine has another history"
     fi
     write_marker rejoin
-    seal=$(grep "^include 'FENCED by haop" "$PGDATA/postgresql.auto.conf" 2>/dev/null || true)
-    unseal  # crash recovery starts a server
+    lift_seal
     recover
     reseal  # the rewind then copies the primary's settings
     try_rewind
@@ -55,6 +52,15 @@ prepare_rewind() {
         *'no rewind required'*) if [ "$kept" ]; then rm -rf "$kept"; fi ;;
         *) diverged="diverged at $(printf '%s\n' "$result" | sed -n 's/^.*servers diverged at WAL location \([0-9A-F/]*\).*/\1/p')" ;;
     esac
+}
+
+prepare_to_follow() {  # sets diverged if a rewind is needed
+    if shut_down_at_fork; then return; fi
+    if crashed_at_fork; then
+        replay_to_fork
+        if has_reached_fork && ! has_unlogged_file_names; then erase_record_at_fork; return; fi
+    fi
+    prepare_rewind
 }
 
 # A rewound node replays from the redo position of the last checkpoint before the fork. A busy primary has removed that
@@ -109,10 +115,12 @@ become_standby() {
     check_tablespaces_of_primary
     if [ -z "$in_container" ]; then refuse_external_tablespaces "$HAOP_NODE" "$spaces_here"; fi
     diverged=
-    if shut_down_at_fork; then ensure_slot keep; else prepare_rewind; fi
+    ensure_slot keep  # before the checkpoint for a rewind, which removes WAL that no slot retains
+    prepare_to_follow
     pending=
     if [ "$in_container" ]; then trap 'pending=yes' INT TERM; fi  # a stop during the rewind would leave unusable data
     if [ "$diverged" ]; then do_rewind; fi
+    remove_superseded_segments
     follow "$PGDATA"
     flush_rewound
     rm -f "$fence"

@@ -68,6 +68,7 @@ prepare_standby() {
         mark_stranded "$primary has lost WAL after $lost_after that this standby has"
     fi
     ensure_slot keep
+    remove_superseded_segments
     follow "$PGDATA"
     rm -f "$fence"
     raise_settings "$PGDATA"
@@ -86,6 +87,7 @@ prepare_former_primary() {
         refuse "another node was promoted: a standby is on timeline $highest, this node was primary on timeline $mine: haop up"
     else
         fill_histories
+        if [ "$marker" ]; then rm -f "$PGDATA/recovery.signal"; fi  # of replay_to_fork
         rm -f "$fence"
         save_damaged_wal
         log_decision primary "timeline $mine, no other primary answers"

@@ -1,7 +1,7 @@
 # --- Timelines and their history files.
 
 own_timeline() {  # from the control file, or a newer history file that a promotion has written
-    newest=$(find "$PGDATA/pg_wal" -name '*.history' -exec basename {} .history \; | sort | tail -n 1)
+    newest=$(find "$PGDATA/pg_wal" -name '*.history' | sed 's|.*/||; s|[.]history$||' | sort | tail -n 1)
     recorded=$(control_value "$PGDATA" "Latest checkpoint's TimeLineID")
     newest=$((0x${newest:-0}))
     if [ "$newest" -gt "${recorded:-0}" ]; then printf '%s' "$newest"; else printf '%s' "$recorded"; fi
@@ -25,6 +25,8 @@ read_history() {
 
 # The LSN at which the primary's history left a timeline; nothing if the timeline is not in its history.
 fork_of() { printf '%s\n' "$history" | awk -v timeline="$1" '$1 == timeline { print $2 }'; }
+
+fork_before() { printf '%s\n' "$history" | history_before "$1" | sed -n '$s/.* //p'; }  # where a timeline begins
 
 history_before() { awk -v timeline="$1" '$1 ~ /^[0-9]+$/ && $1 + 0 < timeline { print $1, $2 }'; }
 

@@ -81,6 +81,23 @@ find_end() {
     continues_after_end "$last_timeline" "$last_file" "$last" || damaged=''
 }
 
+# A promotion copies the current segment to the new timeline, and PostgreSQL removes segments only by their position: on
+# a quiet cluster each failover would add 16 MB. The newer copies have all that the older ones have, but a WAL sender
+# opens the copy that follows its receiver's timeline. So the newest ones stay, and all while a receiver is away.
+remove_superseded_segments() {
+    superseded=$(find "$PGDATA/pg_wal/" -maxdepth 1 | sed -n 's|.*/\([0-9A-F]\{24\}\)$|\1|p' | sort -r |
+        awk -v ancestors="$(printf '%s\n' "$history" | awk '$1 ~ /^[0-9]+$/ { printf "%08X ", $1 }')" '
+            index(ancestors, substr($0, 1, 8) " ") && ++copies[substr($0, 9)] > 3')
+    if [ -z "$superseded" ]; then return; fi
+    away=$(query_primary "$HAOP_MONITOR_USER" "SELECT count(*) FROM pg_replication_slots
+        WHERE slot_type = 'physical' AND NOT active AND slot_name <> '$slot'") || return 0
+    if [ "$away" != 0 ]; then return; fi
+    for name in $superseded; do
+        if [ -e "$PGDATA/pg_wal/archive_status/$name.ready" ]; then continue; fi
+        rm -f "$PGDATA/pg_wal/$name" "$PGDATA/pg_wal/archive_status/$name.done"
+    done
+}
+
 segments_between() {  # folder, LSN, LSN: the files from the segment of the first LSN up to that of the second, without it
     low=$(segment_name 0 "$(position "$2")") high=$(segment_name 0 "$(position "$3")")
     find "$1/" -maxdepth 1 | awk -F / -v low="${low#????????}" -v high="${high#????????}" '

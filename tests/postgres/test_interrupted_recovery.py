@@ -73,9 +73,9 @@ def test_primary_stopped_in_crash_recovery_is_rewound_after_failover(shop: Clust
     support.sql(shop, old, "CHECKPOINT")
     support.cut_stream(shop, support.standby_of(shop))
     crash_and_stop(shop, old)
-    assert failover.execute(shop, None, ignore_event).complete
+    support.promote_without_salvage(shop)
     assert "rewind: diverged at" in rejoin.rejoin(shop, old, ignore_event)
-    assert support.sql(shop, old, "SELECT count(*) FROM paid") == [(ROWS,)]
+    assert support.sql(shop, old, "SELECT to_regclass('paid')") == [(None,)]
 
 
 def test_standby_stopped_during_promotion_stays_standby(shop: Cluster) -> None:

@@ -246,7 +246,9 @@ def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     wait_until((home(shop, old) / "data.begun").exists, deadline=60, waiting_for="pg_rewind to begin")
     runtime.kill(old)
     runtime._bindir = real
-    assert rejoin.rejoin(shop, old, ignore_event).startswith("rewind: diverged at 0/")
+    summary = rejoin.rejoin(shop, old, ignore_event)
+    assert summary.startswith("rewind: diverged at 0/")
+    assert summary.count("WAL that only") == 1, "the second attempt keeps no second copy"
     shutil.rmtree(hanging)
 
 

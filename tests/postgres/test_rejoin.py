@@ -221,7 +221,7 @@ def test_cleanly_stopped_primary_rejoins_without_rewind(shop: Cluster) -> None:
     assert_replicates(shop, old, "after_following")
 
 
-def test_crashed_primary_is_rewound_even_without_divergence(shop: Cluster) -> None:
+def test_crashed_primary_with_a_file_that_its_wal_lacks_is_rewound(shop: Cluster) -> None:
     """A statement may create a file before its WAL is written. The new primary may reuse the name for another table."""
     old = support.primary_of(shop)
     support.sql(shop, old, "CHECKPOINT")

@@ -3,7 +3,7 @@
 import pytest
 
 from haop.errors import HaopError
-from haop.operations import failover, rejoin
+from haop.operations import rejoin
 from tests import disks, support
 from tests.conftest import only_local
 from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
@@ -15,8 +15,10 @@ def ignore_event(*_):
 
 def fail_over_under_load(shop):
     write_under_load(shop, "db1", "db2")
+    support.cut_stream(shop, "db2")
+    support.sql(shop, "db1", "INSERT INTO busy VALUES ('lost')")
     shop.runtime.kill("db1")
-    failover.execute(shop, None, ignore_event)
+    support.promote_without_salvage(shop)
     write_segments(shop, "db2", 1)
 
 

@@ -1,0 +1,110 @@
+"""A crashed primary whose WAL the new one has: it follows without pg_rewind, and nothing grows with the failovers."""
+
+from contextlib import closing
+
+import pytest
+
+from haop.errors import HaopError
+from haop.model.health import Health
+from haop.operations import failover, rejoin
+from haop.operations.up import up
+from haop.system.waiting import wait_until
+from tests import support
+from tests.conftest import only_local
+from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
+
+DIGEST = "SELECT count(*), sum(hashtext(t::text)) FROM {} AS t"
+CONTROL = "SELECT checkpoint_lsn, timeline_id FROM pg_control_checkpoint()"
+
+
+def ignore_event(*_):
+    pass
+
+
+@pytest.fixture
+def shop(shared):
+    yield shared
+    assert up(shared, support.Quiet()).health is Health.HEALTHY
+
+
+@pytest.fixture
+def fresh(runtime, folder):
+    with support.running(support.make_project(folder / "shop", runtime=runtime, parameters=SETTINGS)) as cluster:
+        yield cluster
+
+
+def crash(shop):
+    """Kill the primary and fail over; returns the old primary and the new one."""
+    old = support.primary_of(shop)
+    shop.runtime.kill(old)
+    done = failover.execute(shop, None, ignore_event)
+    assert done.complete
+    return old, done.node
+
+
+def await_same(shop, table, primary, standby):
+    ((end,),) = support.sql(shop, primary, "SELECT pg_current_wal_flush_lsn()::text")
+    replayed = f"SELECT 1 WHERE pg_last_wal_replay_lsn() >= '{end}'"
+    wait_until(lambda: support.sql(shop, standby, replayed), deadline=60, waiting_for=f"{standby} to replay")
+    assert support.sql(shop, standby, DIGEST.format(table)) == support.sql(shop, primary, DIGEST.format(table))
+
+
+@pytest.mark.core
+def test_primary_killed_in_a_checkpoint_follows_without_rewind(fresh):
+    """Twice: the second primary is killed before its first checkpoint has ended."""
+    write_under_load(fresh, "db1", "db2")
+    for rows in (7, 9):
+        support.sql(fresh, support.primary_of(fresh), "INSERT INTO busy VALUES ('last')")
+        old, new = crash(fresh)
+        write_segments(fresh, new, 1)
+        assert "nothing to rewind" in rejoin.rejoin(fresh, old, ignore_event)
+        await_rows(fresh, old, rows + 1)
+        assert support.sql(fresh, new, CONTROL)[0][1] == 1, "no checkpoint was forced on the primary"
+    assert not (fresh.project.state / "salvage").exists()
+
+
+def test_incomplete_last_record_does_not_stop_the_node(shop):
+    """The record begins in one segment, and the crash has left it without its end in the next."""
+    old, new = support.primary_of(shop), support.standby_of(shop)
+    support.sql(shop, old, "CREATE TABLE torn AS SELECT 1 AS n")
+    await_same(shop, "torn", old, new)
+    support.cut_stream(shop, new)
+    with closing(support.connect(shop, old, shop.accounts.admin)) as session:
+        session.execute("BEGIN")
+        session.execute("SELECT pg_logical_emit_message(true, 'long', repeat('x', 17000000))")
+        ((last,),) = session.execute("SELECT pg_walfile_name(pg_current_wal_insert_lsn())").fetchall()
+        shop.runtime.kill(old)
+    support.run_shell_on_node(shop, old, f'rm -f "$PGDATA/pg_wal/{last}"')
+    assert failover.execute(shop, None, ignore_event).complete
+    assert "nothing to rewind" in rejoin.rejoin(shop, old, ignore_event)
+    support.sql(shop, new, "INSERT INTO torn VALUES (2)")
+    await_same(shop, "torn", new, old)
+
+
+@only_local  # the node script is the same in a container
+def test_wal_that_is_damaged_before_the_fork_needs_a_rebuild(fresh):
+    """Recovery would end there, with later changes in the pages."""
+    support.sql(fresh, "db1", "CREATE TABLE busy (pad text)")
+    support.sql(fresh, "db1", "CHECKPOINT")
+    write_segments(fresh, "db1", 1)
+    support.sql(fresh, "db1", "INSERT INTO busy VALUES ('damaged')")
+    ((damaged,),) = support.sql(fresh, "db1", "SELECT pg_walfile_name(pg_switch_wal())")
+    support.sql(fresh, "db1", "INSERT INTO busy VALUES ('last')")
+    await_rows(fresh, "db2", 3)
+    crash(fresh)
+    support.run_shell_on_node(fresh, "db1", f'dd if=/dev/zero of="$PGDATA/pg_wal/{damaged}" count=16 conv=notrunc')
+    with pytest.raises(HaopError, match="its WAL is damaged or missing from"):
+        rejoin.rejoin(fresh, "db1", ignore_event)
+    assert fresh.runtime.state("db1").needs_rebuild
+
+
+@only_local  # the node script is the same in a container
+def test_pg_wal_does_not_grow_with_the_failovers(shop):
+    copies = "SELECT max(n) FROM (SELECT count(*) AS n FROM pg_ls_waldir() WHERE length(name) = 24 GROUP BY right(name, 16)) AS t"
+    support.sql(shop, support.primary_of(shop), "CREATE TABLE counted (n int)")
+    for number in range(7):
+        old, new = crash(shop)
+        support.sql(shop, new, f"INSERT INTO counted VALUES ({number})")
+        rejoin.rejoin(shop, old, ignore_event)
+    await_same(shop, "counted", new, old)
+    assert support.sql(shop, old, copies) == [(4,)]
