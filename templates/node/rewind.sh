@@ -58,7 +58,11 @@ prepare_to_follow() {  # sets diverged if a rewind is needed
     if shut_down_at_fork; then return; fi
     if crashed_at_fork; then
         replay_to_fork
-        if has_reached_fork && ! has_unlogged_file_names; then erase_record_at_fork; return; fi
+        if has_reached_fork && ! has_unlogged_file_names; then
+            erase_record_at_fork
+            rm -rf "$PGDATA"/pg_replslot/*  # as pg_rewind does: through its old slot, a diverged standby would stream from here
+            return
+        fi
     fi
     prepare_rewind
 }

@@ -271,6 +271,8 @@ def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> N
 def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """`sync` is faked, because a real disk cannot be made to fail on demand."""
     old, failing = support.primary_of(shop), shop.project.state / "failing"
+    support.cut_stream(shop, support.standby_of(shop))
+    support.sql(shop, old, "CREATE TABLE unflushed AS SELECT 1")
     shop.runtime.kill(old)
     support.promote_without_salvage(shop)
     failing.mkdir(mode=0o755)
