@@ -26,9 +26,8 @@ replay_to_fork() {
     # the target. With one, which remains until the first checkpoint after a promotion, it sets it at a shutdown.
     target=$last_record
     if [ "$(control_value "$PGDATA" 'Minimum recovery ending location')" = 0/0 ]; then target=$fork; fi
-    write_marker rejoin
-    : >"$PGDATA/recovery.signal"
-    flush "$PGDATA"
+    if [ "$marker" != rejoin ]; then write_marker rejoin; fi
+    : >"$PGDATA/recovery.signal"  # PostgreSQL flushes it
     lift_seal
     recover_without_clients "$PGDATA" -c restore_command=false -c "recovery_target_timeline=$mine" \
         -c "recovery_target_lsn=$target" -c recovery_target_inclusive=on || true
