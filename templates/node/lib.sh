@@ -9,6 +9,7 @@ discarded=$PGDATA.discarded
 saved=$fence.saved      # the WAL that an earlier attempt to rejoin has put into $discarded
 lent=$PGDATA.lent       # WAL of another node, during a promotion
 sealed=FENCED.txt
+replaying=haop-replaying  # in the data directory: its control file looks like a standby's, but only by replay_to_fork
 identity=$HAOP_CLUSTER/system_identifier
 slot=$HAOP_NODE
 case $slot in *-*) slot=$(printf '%s' "$slot" | tr - _) ;; esac

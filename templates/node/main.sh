@@ -29,6 +29,7 @@ if [ -f "$HAOP_SECRETS/server.crt" ]; then
         -c "ssl_ca_file=$HAOP_SECRETS/ca.crt"
 fi
 for setting in $raised; do set -- "$@" -c "$setting"; done
+forget_replay
 if [ -e "$saved" ]; then rm "$saved"; fi
 unseal  # this node is now a standby, or the primary again
 if [ ! -s "$fence.room" ]; then head -c 4096 /dev/zero >"$fence.room" || true; fi  # reserves space for the marker

@@ -14,7 +14,7 @@ is_half_recovered() {
 }
 
 was_shut_down_cleanly() {
-    if [ -f "$PGDATA/recovery.signal" ] || is_half_recovered; then return 1; fi
+    if [ -e "$PGDATA/$replaying" ] || is_half_recovered; then return 1; fi
     case $(control_value "$PGDATA" 'Database cluster state') in 'shut down' | 'shut down in recovery') ;; *) false ;; esac
 }
 
@@ -39,7 +39,12 @@ recover_without_clients() {  # data directory, options that set a recovery targe
 recover() {
     if was_shut_down_cleanly; then return; fi
     rm -f "$PGDATA/standby.signal" "$PGDATA/recovery.signal"  # a single-user server refuses to be a standby
-    if run_crash_recovery -c wal_keep_size=1TB; then require_wal_to_fork; note_recovery_as_saved; return; fi
+    if run_crash_recovery -c wal_keep_size=1TB; then
+        require_wal_to_fork
+        forget_replay
+        note_recovery_as_saved
+        return
+    fi
     printf '%s\n' "$result"
     case $result in *'No space left'*) refuse "crash recovery failed: No space left on device" ;; esac
     mark_stranded "crash recovery failed (${result##*FATAL:  })"
@@ -58,7 +63,7 @@ require_wal_to_fork() {
 undo_interrupted_promotion() {
     if [ -f "$PGDATA/standby.signal" ] || [ -f "$PGDATA/recovery.signal" ] || [ -f "$PGDATA/backup_label" ]; then return; fi
     case $(control_value "$PGDATA" 'Database cluster state') in 'in archive recovery' | 'shut down in recovery') ;; *) return ;; esac
-    if is_half_recovered; then return; fi
+    if [ -e "$PGDATA/$replaying" ] || is_half_recovered; then return; fi
     : >"$PGDATA/standby.signal"
     flush "$PGDATA"
     log_line LOG 'the promotion was interrupted: this node is still a standby'

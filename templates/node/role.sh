@@ -87,7 +87,7 @@ prepare_former_primary() {
         refuse "another node was promoted: a standby is on timeline $highest, this node was primary on timeline $mine: haop up"
     else
         fill_histories
-        if [ "$marker" ]; then rm -f "$PGDATA/recovery.signal"; fi  # of replay_to_fork
+        forget_replay
         rm -f "$fence"
         save_damaged_wal
         log_decision primary "timeline $mine, no other primary answers"

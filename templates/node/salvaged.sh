@@ -25,13 +25,18 @@ replay_to_fork() {
     # Without a minimum recovery point, PostgreSQL sets it at the end of the WAL, and exits because no record begins at
     # the target. With one, which remains until the first checkpoint after a promotion, it sets it at a shutdown.
     target=$last_record
-    if [ "$(control_value "$PGDATA" 'Minimum recovery ending location')" = 0/0 ]; then target=$fork; fi
+    if [ "$(position "$(control_value "$PGDATA" 'Minimum recovery ending location')")" -eq 0 ]; then target=$fork; fi
     if [ "$marker" != rejoin ]; then write_marker rejoin; fi
-    : >"$PGDATA/recovery.signal"  # PostgreSQL flushes it
+    : >"$PGDATA/$replaying"
+    : >"$PGDATA/recovery.signal"  # PostgreSQL flushes the data directory before it recovers
     lift_seal
     recover_without_clients "$PGDATA" -c restore_command=false -c "recovery_target_timeline=$mine" \
         -c "recovery_target_lsn=$target" -c recovery_target_inclusive=on || true
     reseal
+}
+
+forget_replay() {
+    if [ -e "$PGDATA/$replaying" ]; then rm -f "$PGDATA/recovery.signal" "$PGDATA/$replaying"; fi
 }
 
 has_reached_fork() {

@@ -23,7 +23,6 @@ follow() {  # data directory
     printf "primary_conninfo = '%s'\nprimary_slot_name = '%s'\n" "$setting" "$slot" >>"$1/postgresql.auto.conf.new"
     mv "$1/postgresql.auto.conf.new" "$1/postgresql.auto.conf"
     : >"$1/standby.signal"
-    rm -f "$1/recovery.signal"  # of replay_to_fork
 }
 
 # A standby refuses to start if one of these settings is lower than it was on the primary; its control file has the

@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.health import Health
 from haop.operations import failover, rejoin
@@ -99,12 +100,39 @@ def test_wal_that_is_damaged_before_the_fork_needs_a_rebuild(fresh):
 
 
 @only_local  # the node script is the same in a container
+def test_node_that_is_killed_between_replay_and_rewind_is_still_rewound(shop, folder):
+    """After the replay its control file is that of a standby which can follow, but it has a file that its WAL lacks."""
+    support.sql(shop, support.primary_of(shop), "CHECKPOINT")
+    old, new = crash(shop)
+    support.sql(shop, new, "CREATE TABLE reused AS SELECT 1 AS n")
+    ((file,),) = support.sql(shop, new, "SELECT pg_relation_filepath('reused')")
+    support.run_shell_on_node(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
+    runtime = support.local(Cluster.of(shop.project))
+    real, dying = runtime._bindir, folder / "bin"
+    dying.mkdir()
+    for program in real.iterdir():
+        (dying / program.name).symlink_to(program)
+    (dying / "postgres").unlink()
+    kill = "kill -9 0"  # the node script's process group
+    (dying / "postgres").write_text(f'#!/bin/sh\n[ "$1" != --single ] || {kill}\nexec {real}/postgres "$@"\n')
+    (dying / "postgres").chmod(0o755)
+    vars(runtime)["_bindir"] = dying
+    runtime.data.readmit(old)
+    runtime.start(shop.engine.services()[old])
+    wait_until(lambda: not runtime.data.rejoining(old), deadline=60, waiting_for="the node script to end")
+    assert "in archive recovery" in support.run_shell_on_node(shop, old, 'LC_ALL=C pg_controldata -D "$PGDATA"')
+    assert rejoin.rejoin(shop, old, ignore_event).startswith("rewind: ")
+    await_same(shop, "reused", new, old)
+    assert support.sql(shop, old, "SELECT pg_relation_size('reused')") == [(8192,)]
+
+
+@only_local  # the node script is the same in a container
 def test_pg_wal_does_not_grow_with_the_failovers(shop):
-    copies = "SELECT max(n) FROM (SELECT count(*) AS n FROM pg_ls_waldir() WHERE length(name) = 24 GROUP BY right(name, 16)) AS t"
+    copies = "SELECT count(*) FROM pg_ls_waldir() WHERE length(name) = 24 GROUP BY right(name, 16) ORDER BY 1 DESC"
     support.sql(shop, support.primary_of(shop), "CREATE TABLE counted (n int)")
     for number in range(7):
         old, new = crash(shop)
         support.sql(shop, new, f"INSERT INTO counted VALUES ({number})")
         rejoin.rejoin(shop, old, ignore_event)
     await_same(shop, "counted", new, old)
-    assert support.sql(shop, old, copies) == [(4,)]
+    assert support.sql(shop, old, copies)[0] == (4,)
