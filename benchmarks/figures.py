@@ -90,6 +90,15 @@ TABLES = {
         {"watcher": "write gap", "alone": "the same, Patroni alone", "redundancy": "every standby streams again"},
         {fault: (f"`{fault}`", _RANGE) for fault in _FAULTS},
     ),
+    "lost": Table(
+        "write gap in seconds: median (range)",
+        {"fast": "with `fast_failover`", "plain": "Patroni alone"},
+        {
+            f"{fault}-{route}": (f"`{fault}`, {client}", _RANGE)
+            for fault in ("host-down", "partition")
+            for route, client in (("direct", "the string of `haop dsn`"), ("endpoint", "through the endpoint"))
+        },
+    ),
     "overhead": Table(
         "transactions a second (of the single server's)",
         {

@@ -5,6 +5,8 @@ hosts.jsonl, so that the table can be made in pieces:
 
     python -m benchmarks.hosts RUNS [FAULT ...]    run so many drills of each on both sides, then print the table
     python -m benchmarks.hosts RUNS async          with durability async, where a cut off primary loses writes
+    python -m benchmarks.hosts RUNS fast [FAULT]   host-down and partition with fast_failover, beside plain Patroni
+    python -m benchmarks.hosts MINUTES saturated   count false failovers with fast_failover on a saturated machine
     python -m benchmarks.hosts 0                   print it
 """
 
@@ -19,6 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from benchmarks import lost_host
 from benchmarks.figures import TABLES, record
 from benchmarks.timing import HAOP
 from haop.cluster import Cluster
@@ -123,4 +126,10 @@ def span(figures: Sequence[float]) -> str:
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), sys.argv[2:])
+    match sys.argv[1:]:
+        case [runs, "fast", *faults] if {*faults} <= {*lost_host.FAULTS}:
+            lost_host.compare(int(runs), faults)
+        case [minutes, "saturated"]:
+            lost_host.saturate(float(minutes))
+        case _:
+            main(int(sys.argv[1]), sys.argv[2:])
