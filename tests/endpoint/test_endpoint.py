@@ -7,7 +7,7 @@ import signal
 import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
 
 import psutil
@@ -198,6 +198,25 @@ def test_connection_waits_without_primary(shop):
         shop.runtime.start(shop.services()[primary])  # as after a reboot: no command notifies the endpoint
         with waiting.result() as link:
             assert link.execute("SHOW cluster_name").fetchone() == (primary,)
+    support.await_health(shop, 90)
+
+
+@only_local  # the script is the same on both runtimes; local processes are easier to signal
+def test_no_waiting_connection_is_forgotten_if_haproxy_gets_little_processor_time(shop):
+    primary = support.primary_of(shop)
+    (server,) = (each for each in support.local(shop).data.process("endpoint").children() if each.name() == "haproxy")
+    with guard_hold.hold(shop.project, "test"), ThreadPoolExecutor(40) as pool:
+        shop.runtime.stop(primary)
+        waiting = [pool.submit(lambda: connect(shop).close()) for _ in range(40)]
+        for _ in range(60):
+            server.suspend()
+            time.sleep(0.06)
+            server.resume()
+            time.sleep(0.001)
+        shop.runtime.start(shop.services()[primary])
+        await_routed_to(shop, primary)
+        forgotten = wait(waiting, timeout=15).not_done  # they would wait for HAProxy's own limit, 35 s
+    assert not forgotten
     support.await_health(shop, 90)
 
 
