@@ -49,7 +49,7 @@ TICK_SECONDS = 0.5
 _INSPECT_SECONDS, _HEALTHY_INSPECT_SECONDS = 1.0, 30.0
 _FENCED_SECONDS = 0.4  # less than a tick: fenced nodes are inspected in every iteration
 _STATUS_SECONDS = 5.0
-_STATISTICS_SECONDS, _ANALYSE_SECONDS = 10.0, 3600.0
+_STATISTICS_SECONDS, _ANALYSE_SECONDS = 30.0, 3600.0
 _CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
 
 
@@ -106,9 +106,11 @@ class Guard:
 
     def _restore_statistics(self, until: threading.Event) -> None:
         """Analyse the tables once on each new timeline. Runs in a thread of its own, because that may take minutes."""
-        done = 1  # the first timeline has had no promotion
+        done = seen = 1  # the first timeline has had no promotion
         while not until.wait(scaled(_STATISTICS_SECONDS)):
-            if self._position and self._position.timeline != done and not self._view.busy:
+            # Not in the timeline's first round: the clients' return and the old primary's rewind need the machine.
+            before, seen = seen, self._position.timeline if self._position else seen
+            if seen == before != done and not self._view.busy:
                 with suppress(HaopError):  # the next round tries again
                     if primary := self._cluster.engine.observe().primary:
                         statistics.restore(primary, self._cluster.accounts.admin, _ANALYSE_SECONDS)
