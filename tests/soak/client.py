@@ -1,6 +1,6 @@
 """Plain psycopg clients in a separate process: they write rows, or poll which nodes are out of recovery.
 
-Run as `python -m tests.soak.client writers|observer FILE`. Standard input gives the nodes' ports and the login as
+Run as `python -m tests.soak.client writers|heavy|observer FILE`. Standard input gives the nodes' ports and the login as
 JSON; the process exits at end of input. A client appends each observation to FILE as one line before it continues.
 The machine never crashes in these histories, so a written line survives.
 """
@@ -25,6 +25,8 @@ _INSERT = (
     "INSERT INTO soak VALUES (%s, %s) RETURNING current_setting('cluster_name'), "
     "('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int, pg_current_wal_insert_lsn()::text"
 )
+BULK_ROWS = 60_000  # of a kilobyte
+_REWRITE = "UPDATE bulk SET version = version + 1, pad = reverse(pad) WHERE id BETWEEN %(first)s AND %(first)s + 999"
 _ASK = "SELECT pg_is_in_recovery(), pg_postmaster_start_time()::text"
 Link = psycopg.Connection[tuple[Any, ...]]
 Recorder = Callable[[dict[str, Any]], None]
@@ -60,6 +62,20 @@ def write(record: Recorder, numbers: Iterator[int], connect: Callable[[], Link],
                 _close(link)
                 link = None
             time.sleep(_REFUSED_SECONDS)
+        except psycopg.Error:
+            _close(link)
+            link = None
+            time.sleep(_REFUSED_SECONDS)
+
+
+def rewrite(record: Recorder, connect: Callable[[], Link]) -> NoReturn:
+    """Update a megabyte at a time, forever: checkpoints are always under way, and standbys behind."""
+    link: Link | None = None
+    while True:
+        time.sleep(_PACE_SECONDS)
+        try:
+            link = link or connect()
+            record({"rows": link.execute(_REWRITE, {"first": random.randrange(BULK_ROWS)}).rowcount})
         except psycopg.Error:
             _close(link)
             link = None
@@ -114,6 +130,9 @@ def main(role: str, path: str) -> None:
             threading.Thread(target=watch, args=(record, name, to([name], TimeoutConnection)), daemon=True)
             for name in ports
         ]
+    elif role == "heavy":
+        connect = to(list(ports), TimeoutConnection, "read-write")
+        threads.append(threading.Thread(target=rewrite, args=(record, connect), daemon=True))
     else:
         rows = itertools.count(1)
         clients = [(to(list(ports), TimeoutConnection, "read-write"), False) for _ in range(_APPLICATIONS)]

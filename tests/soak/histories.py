@@ -67,6 +67,7 @@ class History:
     nodes: int
     durability: str
     major: int
+    heavy: bool  # whether a further client rewrites a large table all the time
     events: tuple[Event, ...]
     kept: tuple[int, ...]  # indexes into the seed's full list of events
 
@@ -80,7 +81,7 @@ class History:
 
 
 def drawn(seed: int, kinds: Sequence[Kind] = tuple(Kind), longest: int = 6) -> History:
-    """Generate the history of a seed; odd seeds run on Compose.
+    """Generate the history of a seed; odd seeds run on Compose, and those that end in 3 or 8 have a heavy writer.
 
     Args:
         seed: any number.
@@ -98,6 +99,7 @@ def drawn(seed: int, kinds: Sequence[Kind] = tuple(Kind), longest: int = 6) -> H
         nodes=nodes,
         durability=durability,
         major=major,
+        heavy=seed % 5 == 3 and all(event.kind is not Kind.FULL_DISK for event in events),  # those disks are small
         events=events,
         kept=tuple(range(len(events))),
     )

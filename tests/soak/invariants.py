@@ -10,7 +10,7 @@ from haop.model.lsn import Lsn
 # The longest time for which two nodes may both be out of recovery.
 OVERLAP_SECONDS = 1.0
 # A row's commit record comes slightly after the LSN that its INSERT returned, because other clients write too.
-_SLACK_BYTES = 2**16
+_SLACK_BYTES, _HEAVY_SLACK_BYTES = 2**16, 2**22
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,9 +76,10 @@ def lost(acks: Iterable[Ack], rows: Set[int]) -> list[Ack]:
     return [ack for ack in acks if ack.number not in rows]
 
 
-def judge_loss(missing: Sequence[Ack], gaps: Sequence[Gap]) -> list[Problem]:
+def judge_loss(missing: Sequence[Ack], gaps: Sequence[Gap], *, heavy: bool = False) -> list[Problem]:
     """An acknowledged row may be lost only within WAL that haop reported as missing."""
-    unreported = [ack for ack in missing if not any(_covers(gap, ack.lsn) for gap in gaps)]
+    slack = _HEAVY_SLACK_BYTES if heavy else _SLACK_BYTES
+    unreported = [ack for ack in missing if not any(_covers(gap, ack.lsn, slack) for gap in gaps)]
     if not unreported:
         return []
     first = min(unreported, key=lambda ack: ack.at)
@@ -147,6 +148,6 @@ def judge_copies(rows: Mapping[str, Set[int]], primary: str) -> list[Problem]:
     ]
 
 
-def _covers(gap: Gap, lsn: Lsn) -> bool:
+def _covers(gap: Gap, lsn: Lsn, slack: int) -> bool:
     """Whether a row that was inserted at `lsn` can lie within the gap."""
-    return gap.begin.position <= lsn.position + _SLACK_BYTES and (gap.end is None or lsn <= gap.end)
+    return gap.begin.position <= lsn.position + slack and (gap.end is None or lsn <= gap.end)

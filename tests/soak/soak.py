@@ -22,6 +22,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.disks import small_disks
 from tests.soak import invariants, repair_hints
+from tests.soak.client import BULK_ROWS
 from tests.soak.histories import History, Kind, shorter
 from tests.soak.invariants import Ack, Gap, PrimaryObservation, Problem
 from tests.soak.stage import Stage
@@ -62,6 +63,7 @@ class Outcome:
                 "nodes": history.nodes,
                 "durability": history.durability,
                 "major": history.major,
+                "heavy": history.heavy,
                 "events": [str(event) for event in history.events],
                 "kept": history.kept,
                 "outcome": self.verdict,
@@ -79,6 +81,7 @@ class Outcome:
 def run(history: History, *, calm: bool = False) -> Outcome:
     """Run a history; with `calm`, wait for a healthy cluster after each event."""
     parameters = {"max_standby_streaming_delay": "-1"} if history.has(Kind.HOLD) else {}
+    parameters |= {"shared_buffers": "128MB", "max_wal_size": "1GB"} if history.heavy else {}
     begun = time.monotonic()
     with support.folder() as folder, ExitStack() as opened:
         cluster = support.make_project(
@@ -130,7 +133,7 @@ class _Run:
     def outcome(self, begun: float, *, calm: bool) -> Outcome:
         """Play the events and check the invariants."""
         self._make_tables()
-        with self._client("writers") as written, self._client("observer") as seen:
+        with self._client("writers") as written, self._client("observer") as seen, self._heavy_writer():
             self._await_writes(written)
             for event in self._history.events:
                 self._stage.play(event)
@@ -161,6 +164,21 @@ class _Run:
         with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
             link.execute("CREATE TABLE soak (id bigint PRIMARY KEY, pad text)")
             link.execute("CREATE TABLE report AS SELECT 1 AS one")
+
+    @contextmanager
+    def _heavy_writer(self) -> Iterator[None]:
+        if not self._history.heavy:
+            yield
+            return
+        cluster = self._cluster
+        with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
+            link.execute("CREATE TABLE bulk (id int PRIMARY KEY, version bigint, pad text)")
+            fill = "INSERT INTO bulk SELECT id, 0, repeat(md5(id::text), 31) FROM generate_series(0, %s - 1) AS id"
+            link.execute(fill, [BULK_ROWS])
+        with self._client("heavy") as updates:
+            wait_until(lambda: len(_lines(updates)) > 100, deadline=120, pause=0.2, waiting_for="100 MB of updates")
+            yield
+        self._stage.record(f"the heavy writer updated {sum(line['rows'] for line in _lines(updates))} rows")
 
     @contextmanager
     def _client(self, role: str) -> Iterator[Path]:
@@ -273,9 +291,17 @@ class _Run:
         self._await_replay(primary)
         rows = {name: {row[0] for row in self._stage.ask(name, "SELECT id FROM soak")} for name in self._stage.names}
         missing = invariants.lost(acks, rows[primary])
-        self._problems += invariants.judge_loss(missing, gaps)
+        self._problems += invariants.judge_loss(missing, gaps, heavy=self._history.heavy)
         self._problems += invariants.judge_copies(rows, primary)
+        if self._history.heavy:  # a page that a rewind has missed has older versions
+            self._problems += invariants.judge_copies({name: self._versions(name) for name in rows}, primary)
         return missing
+
+    def _versions(self, name: str) -> set[int]:
+        """A number for each row of the heavy writer's table, which changes with each of its updates."""
+        with support.connect(self._cluster, name, self._cluster.accounts.application) as link:
+            rows = link.execute("SELECT version * %s + id FROM bulk", [BULK_ROWS])
+            return {int(str(number)) for (number,) in rows}
 
     def _await_replay(self, primary: str) -> None:
         """Wait until every standby has replayed all WAL; the clients have stopped writing."""
