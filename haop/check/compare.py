@@ -35,6 +35,7 @@ _GROUP_BYTES = 64 * 2**20
 
 # Enough for a table of hundreds of gigabytes; a server that stops responding also blocks the check this long.
 _READ_SECONDS = 3600.0
+_LIST_SECONDS = 300.0  # the server looks at the files of each table
 # Writers wait while the lock is requested (locking.sql) and held: together less than a second.
 _REPLAY_SECONDS = 0.5
 # A standby that is late for this many tables in a row is not waited for any more.
@@ -144,9 +145,13 @@ class TableComparison:
             ConnectionFailed: the primary refuses the connection to this database.
         """
         try:
-            return list_tables(self._link(self._primary))
+            link = self._link(self._primary)
+            link.answer_seconds = _LIST_SECONDS
+            tables = list_tables(link)
         except psycopg.Error as error:
             raise ConnectionFailed(_describe(error)) from error
+        link.answer_seconds = ANSWER_SECONDS
+        return tables
 
     def readings(self, wanted: Sequence[TableName], report: Callable[[str], None]) -> tuple[Reading, ...]:
         """The contents of each table on every node. Tables that could not be read are tried again after the others."""
