@@ -14,15 +14,18 @@ from haop.system.progress import Work
 LIST_PROCESSES = r"""
 cd /proc
 { grep -sH -e '^[rw]char' -e '^State:.D' [0-9]*/io [0-9]*/status; grep -saH '' [0-9]*/cmdline; } | tr '\0' ' '
-cat meminfo
+cat meminfo vmstat
 """
 
 _MB = 2**20  # less is no progress: a clone that stands still may go on receiving a trickle of WAL
 _LINE = re.compile(r"(?m)^(\d+)/(?:io:(rchar|wchar): |(status|cmdline):)(.*)")
 _UNFLUSHED = re.compile(r"(?m)^(?:Dirty|Writeback): +(\d+) kB")
+_PAGES_WRITTEN = re.compile(r"(?m)^nr_written (\d+)")
 _STARTUP = re.compile(r"(postgres: (?:\S+: )?startup) +recovering [0-9A-F]{8}([0-9A-F]{16})")
 _CHECKPOINTER = re.compile(r"postgres: (?:\S+: )?checkpointer\b")
-_FLUSHING = re.compile(r"(\S*/)?sync\b|postgres: (?:\S+: )?(startup|checkpointer)\b")
+_FLUSHING = re.compile(
+    r"(\S*/)?(sync|pg_basebackup|pg_rewind|postgres .*--single)\b|postgres: (?:\S+: )?(startup|checkpointer)\b"
+)
 _PROGRAMS = {
     "clone": re.compile(r"(\S*/)?pg_basebackup\b"),
     "rewind": re.compile(r"(\S*/)?pg_rewind\b"),
@@ -36,7 +39,6 @@ _PROGRAMS = {
 class Process:
     """A process, and the bytes that it has read and written."""
 
-    pid: int
     title: str
     read: int = 0
     written: int = 0
@@ -50,35 +52,40 @@ def parse(listing: str) -> list[Process]:
         found.setdefault(pid, {}).setdefault(counter or file, value)
     return [
         Process(
-            pid=int(pid),
             title=fields.get("cmdline", ""),
             read=int(fields.get("rchar", 0)),
             written=int(fields.get("wchar", 0)),
             waits_for_disk="status" in fields,
         )
-        for pid, fields in found.items()
+        for fields in found.values()
     ]
 
 
-def of_processes(name: str, processes: Iterable[Process], meminfo: str) -> list[Work]:
-    """The work of a node, from its processes and the text of /proc/meminfo."""
+def of_processes(name: str, processes: Iterable[Process], kernel: str) -> list[Work]:
+    """The work of a node, from its processes and the text of /proc/meminfo and /proc/vmstat."""
     processes = list(processes)
-    unflushed = 1024 * sum(map(int, _UNFLUSHED.findall(meminfo)))
-    return [*_of_programs(name, processes), *(work for each in processes for work in _of_server(name, each, unflushed))]
+    return [*_of_programs(name, processes), *_of_server(name, processes), *_of_flush(name, processes, kernel)]
 
 
 def _of_programs(name: str, processes: list[Process]) -> Iterator[Work]:
     for task, program in _PROGRAMS.items():
-        done = sum(max(each.read, each.written) for each in processes if program.match(each.title))
-        if done >= _MB:
-            yield Work(f"{task} of {name}", done // _MB, size(done))
+        running = [each for each in processes if program.match(each.title)]
+        if (done := sum(max(each.read, each.written) for each in running)) >= _MB:
+            yield Work(f"{task} of {name}", done // _MB, size(done), running[0].title)  # a dry run counts by itself
 
 
-def _of_server(name: str, process: Process, unflushed: int) -> Iterator[Work]:
-    if startup := _STARTUP.match(process.title):
-        # A clone is recovered twice, by servers with different titles.
-        yield Work(f"recovery of {name}", int(startup[2], 16), f"WAL segment {startup[2].lstrip('0')}", startup[1])
-    if _CHECKPOINTER.match(process.title) and process.written >= _MB:
-        yield Work(f"checkpoints of {name}", process.written // _MB, f"{size(process.written)} written")
-    if process.waits_for_disk and _FLUSHING.match(process.title):
-        yield Work(f"flush of {name}", -unflushed // _MB, f"{size(unflushed)} left", str(process.pid))
+def _of_server(name: str, processes: list[Process]) -> Iterator[Work]:
+    for process in processes:
+        if startup := _STARTUP.match(process.title):
+            # A clone is recovered twice, by servers with different titles.
+            yield Work(f"recovery of {name}", int(startup[2], 16), f"WAL segment {startup[2].lstrip('0')}", startup[1])
+        if _CHECKPOINTER.match(process.title) and process.written >= _MB:
+            yield Work(f"checkpoints of {name}", process.written // _MB, f"{size(process.written)} written")
+
+
+def _of_flush(name: str, processes: list[Process], kernel: str) -> Iterator[Work]:
+    """No counter of a process moves while it flushes, so those of the machine stand in."""
+    waits = any(each.waits_for_disk and _FLUSHING.match(each.title) for each in processes)
+    if waits and (written := _PAGES_WRITTEN.search(kernel)):
+        unflushed = 1024 * sum(map(int, _UNFLUSHED.findall(kernel)))
+        yield Work(f"flush of {name}", int(written[1]), f"the machine has {size(unflushed)} to write")

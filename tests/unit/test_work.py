@@ -4,7 +4,7 @@ import pytest
 
 from haop.runtimes import work
 
-MEMINFO = "MemTotal:  9000000 kB\nDirty:   1048576 kB\nWriteback:  524288 kB\nWritebackTmp:  7 kB\n"
+KERNEL = "MemTotal:  9000000 kB\nDirty:   1048576 kB\nWriteback:  524288 kB\nWritebackTmp:  7 kB\nnr_written 5\n"
 
 
 def process(pid: int, title: str, *, read: int = 0, written: int = 0, state: str = "") -> str:
@@ -23,7 +23,7 @@ def process(pid: int, title: str, *, read: int = 0, written: int = 0, state: str
         (process(7, "/pg/bin/postgres --single -D x", read=5), "crash recovery: 5.0 MB"),
         (process(7, "postgres: db2: startup recovering 00000002000000010000004F"), "recovery: WAL segment 10000004F"),
         (process(7, "postgres: db2: checkpointer", written=3), "checkpoints: 3.0 MB written"),
-        (process(7, "sync -f /data", state="D"), "flush: 1.5 GB left"),
+        (process(7, "sync -f /data", state="D"), "flush: the machine has 1.5 GB to write"),
         (process(7, "postgres: db2: startup waiting for 00000002000000010000004F", read=900), ""),
         (process(1, "postgres -D x", read=900, written=900) + process(9, "postgres: db2: logger", written=9), ""),
         (process(7, "postgres: db2: shop shop 10.0.0.1(5) COPY", written=900, state="D"), ""),
@@ -31,5 +31,11 @@ def process(pid: int, title: str, *, read: int = 0, written: int = 0, state: str
     ],
 )
 def test_work_of_processes(listing: str, expected: str) -> None:
-    found = work.of_processes("db2", work.parse(listing + MEMINFO), MEMINFO)
+    found = work.of_processes("db2", work.parse(listing + KERNEL), KERNEL)
     assert "; ".join(map(str, found)).replace(" of db2", "") == expected
+
+
+def test_rewind_does_not_have_to_overtake_its_dry_run() -> None:
+    titles = ("pg_rewind -D x --dry-run", "pg_rewind -D x")
+    ((dry,), (real,)) = (work.of_processes("db2", work.parse(process(7, each, read=9)), KERNEL) for each in titles)
+    assert dry.part != real.part

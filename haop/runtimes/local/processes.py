@@ -117,7 +117,6 @@ def family(process: psutil.Process) -> Iterator[work.Process]:
             with suppress(psutil.Error):
                 counters = member.io_counters() if HAS_PROC else None
                 yield work.Process(
-                    pid=member.pid,
                     title=" ".join(member.cmdline()),
                     read=getattr(counters, "read_chars", 0),
                     written=getattr(counters, "write_chars", 0),

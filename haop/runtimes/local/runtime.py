@@ -268,8 +268,9 @@ class LocalRuntime(Runtime):
     def work(self, name: str) -> Sequence[Work]:
         if not (process := self.data.process(name)):
             return ()
-        meminfo = Path("/proc/meminfo").read_text(encoding="ascii") if pids.HAS_PROC else ""
-        return work.of_processes(name, processes.family(process), meminfo)
+        files = ("/proc/meminfo", "/proc/vmstat") if pids.HAS_PROC else ()
+        kernel = "".join(Path(file).read_text(encoding="ascii") for file in files)
+        return work.of_processes(name, processes.family(process), kernel)
 
     def kill(self, name: str) -> None:
         """Kill the postmaster and all its children with SIGKILL."""
