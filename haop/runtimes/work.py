@@ -14,7 +14,7 @@ from haop.system.progress import Work
 LIST_PROCESSES = r"""
 cd /proc
 { grep -sH -e '^[rw]char' -e '^State:.D' [0-9]*/io [0-9]*/status; grep -saH '' [0-9]*/cmdline; } | tr '\0' ' '
-cat meminfo vmstat
+cat meminfo vmstat || true
 """
 
 _MB = 2**20  # less is no progress: a clone that stands still may go on receiving a trickle of WAL

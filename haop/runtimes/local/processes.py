@@ -115,7 +115,7 @@ def family(process: psutil.Process) -> Iterator[work.Process]:
     with suppress(psutil.NoSuchProcess):
         for member in (process, *process.children(recursive=True)):
             with suppress(psutil.Error):
-                counters = member.io_counters() if HAS_PROC else None
+                counters = member.io_counters() if hasattr(member, "io_counters") else None
                 yield work.Process(
                     title=" ".join(member.cmdline()),
                     read=getattr(counters, "read_chars", 0),

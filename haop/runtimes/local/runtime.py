@@ -268,8 +268,8 @@ class LocalRuntime(Runtime):
     def work(self, name: str) -> Sequence[Work]:
         if not (process := self.data.process(name)):
             return ()
-        files = ("/proc/meminfo", "/proc/vmstat") if pids.HAS_PROC else ()
-        kernel = "".join(Path(file).read_text(encoding="ascii") for file in files)
+        files = (Path("/proc/meminfo"), Path("/proc/vmstat"))
+        kernel = "".join(file.read_text(encoding="ascii") for file in files if file.exists())
         return work.of_processes(name, processes.family(process), kernel)
 
     def kill(self, name: str) -> None:
