@@ -30,6 +30,7 @@ from tests.support import Quiet
 
 # Seconds of unchanged findings before the simulated operator follows their hints; shorter without a guard.
 _GUARD_SECONDS, _NO_GUARD_SECONDS, _LONGEST_SECONDS = 45.0, 8.0, 300.0
+_HEAVY_GUARD_SECONDS = 180.0  # the findings stay the same during a long rewind
 _COMMANDS = 4
 _SHRINKS = 6
 _ROOT = Path(__file__).parents[2]
@@ -254,7 +255,8 @@ class _Run:
     def _is_healthy(self) -> bool:
         """Wait until haop and the nodes both show a healthy cluster; return False if the findings stop changing."""
         guarded = guarding.running_guard(self._cluster.project) is not None
-        seconds = _GUARD_SECONDS if guarded else _NO_GUARD_SECONDS
+        guard_seconds = _HEAVY_GUARD_SECONDS if self._history.heavy else _GUARD_SECONDS
+        seconds = guard_seconds if guarded else _NO_GUARD_SECONDS
         shown, since = "", time.monotonic()
         until = since + _LONGEST_SECONDS
         while (now := time.monotonic()) < until and now - since < seconds:
