@@ -108,6 +108,9 @@ do_rewind() {
 
 flush_rewound() {
     if [ -z "$on_linux" ]; then flush "$PGDATA"; return; fi
+    # After a clean shutdown only these files have changed. A flush of the whole disk would wait for the busy primary's.
+    if [ -z "$diverged" ] && [ "$(control_value "$PGDATA" 'Database cluster state')" = 'shut down' ] &&
+        sync "$PGDATA/postgresql.auto.conf" "$PGDATA/standby.signal" "$PGDATA/" 2>/dev/null; then return; fi
     for part in "$PGDATA" "$PGDATA/pg_wal" "$PGDATA"/pg_tblspc/*; do  # each may be on another disk
         if [ -d "$part" ] && ! why=$(sync -f "$part/" 2>&1); then refuse "cannot flush the rewound data: $why"; fi
     done

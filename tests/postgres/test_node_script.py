@@ -286,6 +286,17 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
     support.delete_data(shop, old)
 
 
+def test_switchover_does_not_flush_the_whole_disk(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy disk that takes seconds. `sync` is faked, so that only single files can be flushed."""
+    old, failing = support.primary_of(shop), shop.project.state / "no-syncfs"
+    failing.mkdir(mode=0o755)
+    (failing / "sync").write_text('#!/bin/sh\n[ "$1" ] && [ "$1" != -f ] && exec /bin/sync "$@"\n')
+    (failing / "sync").chmod(0o755)
+    monkeypatch.setenv("PATH", str(failing), prepend=":")
+    shop.engine.switchover(None).run(support.Quiet(), ignore_event)
+    assert shop.engine.observe().streams(old)
+
+
 @pytest.mark.core
 @pytest.mark.parametrize("how", ["by itself", "by up"])
 def test_unfenced_old_primary_becomes_standby(shop: Cluster, how: str) -> None:
