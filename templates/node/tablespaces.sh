@@ -13,7 +13,8 @@ $2
 SPACES
 }
 
-check_tablespaces_of_primary() {
+check_tablespaces_of_primary() {  # sets spaces
+    spaces=
     if [ "$primary_has_spaces" = f ]; then return; fi
     spaces=$(query_primary "$HAOP_MONITOR_USER" "SELECT spcname, pg_tablespace_location(oid) FROM pg_tablespace
         WHERE pg_tablespace_location(oid) LIKE '/%'") || refuse "$primary stopped answering"
