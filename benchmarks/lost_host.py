@@ -87,7 +87,7 @@ def saturate(minutes: float) -> None:
     """Count votes and failovers while pgbench and `benchmarks.load` saturate the machine."""
     with project() as root:
         cluster = configured(root, on=True)
-        environment = {"PATH": os.environ["PATH"], "PGDATABASE": dsn(cluster, "direct")}
+        environment = {"PATH": os.environ["PATH"], "PGDATABASE": patient(cluster)}
         pgbench = str(installation(15).bindir / "pgbench")
         run((pgbench, "--initialize", "--scale=10", "--quiet"), environment=environment, timeout=600)
         settle(cluster, on=True)
@@ -119,7 +119,7 @@ def project() -> Iterator[Path]:
         network = f"{machines[0].address.rpartition('.')[0]}.0/24"
         with (root / "haop.toml").open("a", encoding="utf-8") as config:
             config.write(f'\n[endpoint]\nport = 5450\nlisten = "0.0.0.0"\nallow = ["{network}"]\n')
-        with psycopg.connect(dsn(configured(root, on=True), "direct")) as link:
+        with psycopg.connect(patient(configured(root, on=True))) as link:
             link.execute("CREATE TABLE numbers (n int PRIMARY KEY)")
         yield root
 
@@ -135,6 +135,11 @@ def configured(root: Path, *, on: bool) -> Cluster:
 def dsn(cluster: Cluster, route: str) -> str:
     argv = (HAOP, "-C", str(cluster.project.root), "dsn", "--route", route, "--show-password")
     return run(argv, environment=os.environ).stdout.strip()
+
+
+def patient(cluster: Cluster) -> str:
+    """The string of `haop dsn` for what is not timed: on a busy machine a login may take longer than its 2 s."""
+    return make_conninfo(dsn(cluster, "direct"), connect_timeout=20, tcp_user_timeout=60_000)
 
 
 def settle(cluster: Cluster, *, on: bool) -> None:
@@ -174,7 +179,7 @@ def measure(cluster: Cluster, fault: str, *, on: bool) -> dict[str, float]:
     for writer in writers.values():
         writer.done.set()
         writer.join()
-    with psycopg.connect(dsn(cluster, "direct")) as link:
+    with psycopg.connect(patient(cluster)) as link:
         stored = {number for (number,) in link.execute("SELECT n FROM numbers")}
     machines.clear_faults()
     support.await_health(cluster, 180)
