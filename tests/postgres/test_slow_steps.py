@@ -55,8 +55,10 @@ def frozen_clone(cluster: Cluster, which: slice) -> Iterator[None]:
 
     def both() -> list[psutil.Process] | None:
         script = support.local(cluster).data.process("db2")
-        found = [each for each in script.children(recursive=True) if is_clone(each)] if script else []
-        return found if len(found) == 2 else None
+        with suppress(psutil.NoSuchProcess):  # the old server has just stopped
+            found = [each for each in script.children(recursive=True) if is_clone(each)] if script else []
+            return found if len(found) == 2 else None
+        return None
 
     processes = wait_until(both, deadline=60, waiting_for="the clone")[which]
     for process in processes:
