@@ -34,10 +34,10 @@ def edited(project: Project, old: str, new: str) -> Project:
 @pytest.mark.parametrize(
     ("machine", "nodes", "expected"),
     [
-        (Machine(GB, 2 * GB), 3, "128MB 64MB 256MB 1GB"),
-        (Machine(int(7.7 * GB), 50 * GB), 2, "960MB 64MB 1600MB 6GB"),
-        (Machine(24 * GB, 96 * GB), 3, "2GB 256MB 2GB 8GB"),
-        (Machine(512 * GB, 8000 * GB), 2, "8GB 1GB 4GB 64GB"),
+        (Machine(GB, 2 * GB), 3, "128MB 256MB 1GB"),
+        (Machine(int(7.7 * GB), 50 * GB), 2, "960MB 1600MB 6GB"),
+        (Machine(24 * GB, 96 * GB), 3, "2GB 2GB 8GB"),
+        (Machine(512 * GB, 8000 * GB), 2, "8GB 4GB 64GB"),
     ],
 )
 def test_nodes_share_the_machine(machine: Machine, nodes: int, expected: str) -> None:
@@ -47,7 +47,7 @@ def test_nodes_share_the_machine(machine: Machine, nodes: int, expected: str) ->
 def test_init_says_what_it_sized_and_the_servers_get_it(project: Project) -> None:
     text, settings = (project.root / "haop.toml").read_text(), Cluster.of(project).settings()
     assert "for 2 nodes that share " in text
-    assert len(sized := tomllib.loads(text)["postgres"]["sizing"]) == 4
+    assert len(sized := tomllib.loads(text)["postgres"]["sizing"]) == 3
     last = dict(line.partition("#")[0].strip().split(" = ") for line in settings.splitlines() if line[:1].isalpha())
     assert {name: last[name] for name in sized} == {name: f"'{value}'" for name, value in sized.items()}
     assert not {*sized.values()} & {*configuration.secrets({"postgres": {"sizing": sized}}, "")}

@@ -26,9 +26,9 @@ class _Rule:
     most: int
 
 
+# Not maintenance_work_mem: a parallel VACUUM takes that much of a container's /dev/shm.
 _RULES = {
     "shared_buffers": _Rule("memory", 1 / 4, 128 * _MB, 8 * _GB),
-    "maintenance_work_mem": _Rule("memory", 1 / 32, 64 * _MB, _GB),  # each autovacuum worker may take as much
     "max_wal_size": _Rule("disk", 1 / 16, 256 * _MB, 4 * _GB),  # a node that crashed replays up to this much
     "max_slot_wal_keep_size": _Rule("disk", 1 / 4, _GB, 64 * _GB),
 }
@@ -38,7 +38,7 @@ def for_machine(machine: Machine, nodes: int) -> dict[str, str]:
     """The settings of each of so many nodes on one machine.
 
     >>> for_machine(Machine(16 * _GB, None), nodes=2)
-    {'shared_buffers': '2GB', 'maintenance_work_mem': '256MB'}
+    {'shared_buffers': '2GB'}
     """
     settings = {}
     for name, rule in _RULES.items():
