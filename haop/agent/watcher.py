@@ -11,7 +11,6 @@ import signal
 import sys
 import time
 from base64 import b64decode
-from contextlib import suppress
 from threading import Thread
 from typing import NotRequired, TypedDict
 
@@ -19,14 +18,13 @@ import docker
 import requests
 from docker.models.containers import Container
 
-from haop.agent import fast_failover, fence, reporter, slots
+from haop.agent import fast_failover, reporter, slots
 from haop.agent.etcd import FILES, Document, encoded, session
 
 SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
 UNUSED_BYTES = 16 * 2**20  # a member is defragmented if this much of its file is unused, and more than half of it
 INTERVAL_SECONDS, DEFRAGMENT_SECONDS = 600, 60
-LONGEST_LEASE_SECONDS = 30
 
 
 class Settings(TypedDict):
@@ -180,13 +178,6 @@ def keep_slots_forever(settings: Settings) -> None:
         time.sleep(slots.INTERVAL_SECONDS)
 
 
-def lift_former_cut(project: str) -> None:
-    """Remove a cut from the time when `fast_failover` was on, once the lease of that leader would have expired."""
-    time.sleep(LONGEST_LEASE_SECONDS)
-    with suppress(fence.FenceError):  # a host without nftables has no cut
-        fence.Fence(project).lift()
-
-
 def main() -> None:
     """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
@@ -197,8 +188,6 @@ def main() -> None:
     if "fast_failover" in settings:
         voter = fast_failover.Voter(settings["fast_failover"], settings["project"], settings["etcd"])
         Thread(target=voter.run, daemon=True).start()
-    else:
-        Thread(target=lift_former_cut, args=(settings["project"],), daemon=True).start()
     if "slots" in settings:
         Thread(target=keep_slots_forever, args=(settings,), daemon=True).start()
     if "report" in settings:

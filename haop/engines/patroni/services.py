@@ -211,7 +211,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
         port=0,
         listens_on=0,
         folders={host.socket: SOCKET},
-        capabilities=("NET_ADMIN",),  # for the cut of fast_failover; without the option, to remove one that is left
+        capabilities=("NET_ADMIN",) if "fast_failover" in settings else (),  # for its cut
     )
 
 
