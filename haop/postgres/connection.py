@@ -251,8 +251,13 @@ class Sessions:
         finally:
             with self._lock:
                 self._open_blocks -= 1
-                while self._idle and not self._open_blocks:
-                    self._idle.popitem()[1].close()
+                if not self._open_blocks:
+                    self.close_idle()
+
+    def close_idle(self) -> None:
+        """Make the next statements log in again, for example after a prompt."""
+        while self._idle:
+            self._idle.popitem()[1].close()
 
     @contextmanager
     def connected(

@@ -80,6 +80,8 @@ def switchover(
         for finding in warnings:
             warn(finding.message, finding.hint)
         confirm(f"{summary[0].upper()}{summary[1:]}?", assume=yes)
+        if not yes:
+            cluster.accounts.sessions.close_idle()
         waiting = operation.execute(cluster, plan, Steps(), lambda *_: None, force=force)
     if as_json:
         print_json(
@@ -136,6 +138,8 @@ def failover(
     summary = _summary(plan)
     if not dry_run:
         _confirm_failover(plan, f"{summary[0].upper()}{summary[1:]}?", assume=yes)
+        if not yes:
+            cluster.accounts.sessions.close_idle()
         plan = operation.execute(cluster, to, _event_printer(), accept_loss=accept_loss, without=plan.without)
     if as_json:
         print_json(
