@@ -7,6 +7,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
@@ -22,6 +23,7 @@ from urllib3.exceptions import ReadTimeoutError
 
 from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
 from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.progress import Work
 from haop.system.waiting import NO_LIMIT_SECONDS, WorkProbe, wait_for_call, wait_until
 
 T = TypeVar("T")
@@ -112,9 +114,14 @@ def stop_container(client: APIClient, container: str, name: str, seconds: int, p
     if not progress:
         client.stop(container, timeout=seconds)
         return
+
+    def uncertain() -> list[Work]:
+        """A server that has not got the signal goes on replaying and writing."""
+        return [replace(work, uncertain=True) for work in progress()]
+
     try:
         stop = partial(client.stop, container, timeout=NO_LIMIT_SECONDS)
-        wait_for_call(stop, deadline=seconds, waiting_for=f"{name} to stop", progress=progress)
+        wait_for_call(stop, deadline=seconds, waiting_for=f"{name} to stop", progress=uncertain)
     except DeadlineExceeded:
         client.stop(container, timeout=0)
 

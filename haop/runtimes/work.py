@@ -80,7 +80,9 @@ def _of_server(name: str, processes: list[Process]) -> Iterator[Work]:
             # A clone is recovered twice, by servers with different titles.
             yield Work(f"recovery of {name}", int(startup[2], 16), f"WAL segment {startup[2].lstrip('0')}", startup[1])
         if _CHECKPOINTER.match(process.title) and process.written >= _MB:
-            yield Work(f"checkpoints of {name}", process.written // _MB, f"{size(process.written)} written")
+            yield Work(
+                f"checkpoints of {name}", process.written // _MB, f"{size(process.written)} written", uncertain=True
+            )
 
 
 def _of_flush(name: str, processes: list[Process], kernel: str) -> Iterator[Work]:
@@ -88,4 +90,4 @@ def _of_flush(name: str, processes: list[Process], kernel: str) -> Iterator[Work
     waits = any(each.waits_for_disk and _FLUSHING.match(each.title) for each in processes)
     if waits and (written := _PAGES_WRITTEN.search(kernel)):
         unflushed = 1024 * sum(map(int, _UNFLUSHED.findall(kernel)))
-        yield Work(f"flush of {name}", int(written[1]), f"the machine has {size(unflushed)} to write")
+        yield Work(f"flush of {name}", int(written[1]), f"the machine has {size(unflushed)} to write", uncertain=True)

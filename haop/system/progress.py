@@ -17,6 +17,7 @@ class Work:
     done: int  # in any unit; only a number that is higher than all before is progress
     text: str  # the same for an operator
     part: str = ""  # of a task whose parts each count from the beginning
+    uncertain: bool = False  # it may also advance while the task is stuck, so it extends a deadline only for a while
 
     def __str__(self) -> str:
         return f"{self.task}: {self.text}"

@@ -15,6 +15,7 @@ T = TypeVar("T")
 WorkProbe: TypeAlias = Callable[[], Iterable[Work]]
 NO_LIMIT_SECONDS = 7 * 24 * 3600  # the own timeout of a call that `wait_for_call` watches
 _PROGRESS_SECONDS = 2.0  # between two probes of progress; a shorter wait has none
+_UNCERTAIN_SECONDS = 600.0  # for how long uncertain progress alone extends a deadline
 # A pause is as long as the last probe took, or this fraction of the wait so far, up to a limit: waiting uses at most
 # half a core, and little while a server needs it to start.
 _PART, _LONGEST_PAUSE = 1 / 40, 0.25
@@ -133,6 +134,7 @@ class _Deadline:
         self._interval = min(_PROGRESS_SECONDS, seconds / 3)  # it takes two probes to see progress
         now = clock.monotonic()
         self._end, self._next_probe = now + seconds, now + self._interval
+        self._certain_at = now
         self._best: dict[tuple[str, str], int] = {}
         self._last = ""
 
@@ -141,8 +143,10 @@ class _Deadline:
         now = self._clock.monotonic()
         if self._progress and now >= min(self._next_probe, self._end):
             if advanced := self._advanced(self._progress):
-                self._last = "; ".join(map(str, advanced))
-                self._end = self._clock.monotonic() + self._seconds
+                self._last, seen_at = "; ".join(map(str, advanced)), self._clock.monotonic()
+                if not all(work.uncertain for work in advanced):
+                    self._certain_at = seen_at
+                self._end = min(seen_at, self._certain_at + _UNCERTAIN_SECONDS) + self._seconds
                 show(self._last)
             self._next_probe = self._clock.monotonic() + self._interval
         if now < self._end:

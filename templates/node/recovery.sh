@@ -29,7 +29,8 @@ recover_without_clients() {  # data directory, options that set a recovery targe
     run_captured "${bin}postgres" -D "$recovering" -c "config_file=$(config_of "$recovering")" \
         -c "hba_file=$HAOP_STACK/pg_hba.conf" -c listen_addresses= -c "unix_socket_directories=$sockets" \
         -c hot_standby=off -c primary_conninfo= -c primary_slot_name= -c recovery_min_apply_delay=0 \
-        -c recovery_target_action=shutdown -c logging_collector=off -c archive_mode=off "$@" || status=$?
+        -c recovery_target_action=shutdown -c logging_collector=off -c archive_mode=off \
+        -c update_process_title=on "$@" || status=$?
     rm -rf "$sockets"
     return "$status"
 }

@@ -53,6 +53,18 @@ def test_progress_extends_the_deadline_and_is_shown() -> None:
     assert 400 < len(shown) <= 450
 
 
+def test_uncertain_progress_extends_the_deadline_by_ten_minutes() -> None:
+    """The machine keeps writing to other disks while the node's disk hangs."""
+    clock = FakeClock()
+
+    def flush() -> list[Work]:
+        return [Work("flush of db1", int(clock.time), "1 GB to write", uncertain=True)]
+
+    with pytest.raises(DeadlineExceeded):
+        wait_until(lambda: clock.time > 900, deadline=30, waiting_for="it", progress=flush, clock=clock)
+    assert clock.time == pytest.approx(630, abs=1)
+
+
 def no_answer(_now: int) -> list[Work]:
     raise HaopError("no answer")
 
