@@ -93,17 +93,18 @@ def saturate(minutes: float) -> None:
         settle(cluster, on=True)
         before, seconds = survey.read(cluster.engine).last_leader, round(60 * minutes)
         with machine_load.saturated():
-            argv = (pgbench, "--client=16", "--jobs=2", f"--time={seconds}")
-            try:
-                report = run(argv, environment=environment, timeout=seconds + 300).stdout
-            except CommandFailed as error:  # a client has lost its connection
-                report = error.message
+            end = time.monotonic() + seconds
+            while (left := round(end - time.monotonic())) > 0:
+                argv = (pgbench, "--client=8", "--jobs=2", f"--time={left}")
+                try:
+                    print(run(argv, environment=environment, timeout=left + 300).stdout, flush=True)
+                except CommandFailed as error:  # a client could not connect: the load must go on
+                    print(error.message, flush=True)
             average = os.getloadavg()[0]
         after = survey.read(cluster.engine).last_leader
         assert before
         assert after
         logs = "".join(watcher_log(cluster, host.name) for host in cluster.project.spec.hosts.machines)
-    print(report)
     print(f"{minutes:g} minutes, load {average:.0f}: {after.timeline - before.timeline} failovers,", end=" ")
     print(f"{logs.count('its key is deleted')} leases ended early, {logs.count('is silent')} votes")
 
