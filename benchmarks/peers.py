@@ -2,14 +2,17 @@
 
 import secrets
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from benchmarks.peer_patroni import PatroniPeer, is_complete, patroni_cluster, running_agent
 from benchmarks.peer_repmgr import RepmgrPeer, repmgr_cluster
 from benchmarks.side import APPLICATION, Peer, make_application, package_version
+from haop.errors import ConnectionFailed
 from haop.postgres.connection import Login, connected
 from haop.system.programs import run
+from haop.system.waiting import wait_until
 
 # repmgrd runs and is not paused; on a standby it follows the current primary and saw it at most 2 s ago.
 _REPMGRD = """
@@ -100,7 +103,16 @@ class RepmgrSide(Peer):
             connection.execute("CHECKPOINT")
         conninfo = f"host={to.host} port={to.port} user=repmgr dbname=repmgr"
         self._peer.repmgr(node, "node", "rejoin", "-d", conninfo, "--force-rewind")
+        # repmgrd exits if the node has not yet replayed the change of its own record.
+        wait_until(partial(self._is_registered_as_standby, node), deadline=120, waiting_for=f"{node} to replay")
         self.start(node)
+
+    def _is_registered_as_standby(self, node: str) -> bool:
+        login = Login(user=self.admin.user, password=self.admin.password, database="repmgr")
+        with suppress(ConnectionFailed), connected(self.nodes[node], login) as link:
+            own = link.execute("SELECT FROM repmgr.nodes WHERE node_name = %s AND type = 'standby'", [node])
+            return own.rowcount == 1
+        return False
 
     def settled(self) -> bool:
         """Whether both repmgrd run unpaused, and the standby's has recently seen the current primary."""
