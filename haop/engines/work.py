@@ -8,11 +8,13 @@ from haop.model.status import ClusterStatus, NoAnswer, Reachable
 from haop.model.text import size
 from haop.postgres.connection import Login, connected
 from haop.runtimes.base import Runtime
+from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Work
 from haop.system.waiting import NO_LIMIT_SECONDS, wait_for_call
 
 MAY_BE_STARTING = frozenset({NoAnswer.STARTING, NoAnswer.REFUSED, NoAnswer.LOST})
 _CHECKPOINT_SECONDS = 300.0
+_QUICK_CHECKPOINT_SECONDS, _MOST_CHECKPOINTS = 1.0, 3
 
 
 def of_starting(runtime: Runtime, status: ClusterStatus, names: Iterable[str]) -> Iterator[Work]:
@@ -37,7 +39,7 @@ def of_lagging(status: ClusterStatus, names: Iterable[str]) -> Iterator[Work]:
 
 
 def checkpoint(runtime: Runtime, name: str, admin: Login) -> None:
-    """Write a checkpoint, which makes a shutdown quick.
+    """Write a checkpoint, which makes a shutdown quick. A slow one is repeated: pages have changed meanwhile.
 
     Raises:
         HaopError: the server does not answer, or has stopped writing.
@@ -45,7 +47,11 @@ def checkpoint(runtime: Runtime, name: str, admin: Login) -> None:
 
     def write() -> None:
         with connected(runtime.endpoint(name), admin, answer_seconds=NO_LIMIT_SECONDS) as connection:
-            connection.execute("CHECKPOINT")
+            for _ in range(_MOST_CHECKPOINTS):
+                begun = SYSTEM_CLOCK.monotonic()
+                connection.execute("CHECKPOINT")
+                if SYSTEM_CLOCK.monotonic() - begun < _QUICK_CHECKPOINT_SECONDS:
+                    return
 
     wait_for_call(
         write, deadline=_CHECKPOINT_SECONDS, waiting_for=f"a checkpoint of {name}", progress=lambda: runtime.work(name)
