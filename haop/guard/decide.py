@@ -243,7 +243,7 @@ def _restore_standbys(view: View, primary: Node, now: float) -> Decision | None:
             if decision := _repair(node, _exit_reason(node), now):
                 return decision
         elif node.role is Role.STANDBY and now - node.answered <= _ANSWERS_SECONDS:
-            idle = now - max(node.streamed, view.watched_since, view.began)
+            idle = now - max(node.streamed, node.returned, view.watched_since, view.began)
             if idle > _IDLE_SECONDS and (decision := _repair(node, f"not streaming for {idle:.0f} s", now)):
                 return decision
         elif _is_stuck(node, primary, now) and (decision := _repair(node, _why_stuck(node), now)):

@@ -131,6 +131,7 @@ class Node:
     role: Role | None = None  # in its last answer; None if unknown or outdated
     timeline: int = 0
     answered: float = -math.inf
+    returned: float = -math.inf  # its first answer after it had exited
     alive_at: float = -math.inf  # it answered, or refused with an error that only a live server sends
     received: float = -math.inf  # standby: its WAL receiver was connected
     receivers: frozenset[str] = frozenset()  # primary: in its last answer
@@ -372,6 +373,7 @@ def _apply_answer(node: Node, answer: Answer) -> Node:
         role=answer.role,
         timeline=answer.timeline,
         answered=answer.at,
+        returned=answer.at if node.exit else node.returned,
         alive_at=max(node.alive_at, answer.at),
         received=received,
         receivers=answer.receivers,
