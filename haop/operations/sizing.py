@@ -1,4 +1,4 @@
-"""Measures the machine of a new cluster, and warns if its settings do not fit its containers."""
+"""Measures the machine of a new cluster, and warns if its settings do not fit into memory."""
 
 import os
 import shutil
@@ -26,22 +26,26 @@ def measure(spec: ClusterSpec, folder: Path) -> Machine | None:
 
 
 def findings(spec: ClusterSpec) -> tuple[Finding, ...]:
-    """A warning if shared_buffers take more than half of `[compose] memory`; the kernel would kill a busy node."""
-    text = {**spec.sizing, **spec.parameters}.get("shared_buffers")
-    if not (text and spec.compose.memory):
-        return ()
-    with suppress(ValueError):  # a form that only PostgreSQL reads
+    """A warning if shared_buffers take half of `[compose] memory`, or all of the machine's: nodes would be killed."""
+    text = {**spec.sizing, **spec.parameters}.get("shared_buffers", "0")
+    try:
         buffers = int(text) * 8192 if text.isdecimal() else parse_size(text)
-        if buffers > (limit := parse_size(spec.compose.memory)) / 2:
-            table = "parameters" if "shared_buffers" in spec.parameters else "sizing"
-            finding = Finding(
-                code="memory-short",
-                severity=Severity.WARNING,
-                message=f"shared_buffers is {size(buffers)}, and each node's memory limit is {size(limit)}",
-                hint=f"set shared_buffers under [postgres.{table}] to a quarter of the limit, or raise compose.memory",
-            )
-            return (finding,)
-    return ()
+    except ValueError:  # a form that only PostgreSQL reads
+        return ()
+    if spec.compose.memory and buffers > (limit := parse_size(spec.compose.memory)) / 2:
+        memory, remedy = f"each node's memory limit is {size(limit)}", "a quarter of the limit, or raise compose.memory"
+    elif buffers and not spec.hosts and buffers > (limit := _memory()):
+        memory, remedy = f"the machine has {size(limit)}", "at most a quarter of that, before a node restarts"
+    else:
+        return ()
+    table = "parameters" if "shared_buffers" in spec.parameters else "sizing"
+    finding = Finding(
+        code="memory-short",
+        severity=Severity.WARNING,
+        message=f"shared_buffers is {size(buffers)}, and {memory}",
+        hint=f"set shared_buffers under [postgres.{table}] to {remedy}",
+    )
+    return (finding,)
 
 
 def _of_docker() -> Machine | None:

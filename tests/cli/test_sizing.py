@@ -74,13 +74,14 @@ def test_this_machine_says_nothing_about_hosts(project: Project) -> None:
     ("memory", "parameters", "table"),
     [
         (None, {}, None),
+        (None, {"shared_buffers": "30000GB"}, "parameters"),
         ("4g", {}, None),
         ("2g", {}, "sizing"),
         ("2g", {"shared_buffers": "512MB"}, None),
         ("2048m", {"shared_buffers": "200000"}, "parameters"),
     ],
 )
-def test_warning_if_container_is_too_small(
+def test_warning_if_memory_is_too_small(
     project: Project, memory: str | None, parameters: dict[str, str], table: str | None
 ) -> None:
     compose = ComposeSpec(memory=memory)

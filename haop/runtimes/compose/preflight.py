@@ -178,7 +178,7 @@ def check_settings(containers: "Containers", image: str, settings: str) -> None:
     argv = ["postgres", "-C", "wal_level", "-c", f"config_file={path}", "-D", "/"]
     if problem := containers.failure_output(image, argv, path, settings):
         reason = startup_errors(problem).replace(str(path), "stack/postgresql.conf")
-        hint = "correct [postgres.parameters] in haop.toml"
+        hint = "correct [postgres.parameters] or [postgres.sizing] in haop.toml"
         raise Refused(f"PostgreSQL rejects its settings: {reason}", hint=hint)
 
 

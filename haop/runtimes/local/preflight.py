@@ -98,7 +98,7 @@ def check_settings(settings: str, found: Installation) -> None:
             run(argv, run_as=found.run_as, cwd=Path("/"))
         except CommandFailed as error:
             errors = startup_errors(error.message.partition(": ")[2]).replace(file.name, "stack/postgresql.conf")
-            hint = "correct [postgres.parameters] in haop.toml"
+            hint = "correct [postgres.parameters] or [postgres.sizing] in haop.toml"
             raise Refused(f"PostgreSQL rejects its settings: {errors}", hint=hint) from error
 
 
