@@ -80,7 +80,7 @@ def test_the_standby_gets_the_pages_of_the_primary_and_no_others(large: Cluster,
         )
 
 
-def test_it_is_a_step_unless_forced(large: Cluster, standby: str) -> None:
+def test_switchover_warms_the_cache_unless_forced(large: Cluster, standby: str) -> None:
     assert f"ok {STEP} {standby}" in haop(large, "switchover")
     assert STEP not in haop(large, "switchover", "--force")
 
