@@ -89,9 +89,8 @@ remove_superseded_segments() {
         awk -v ancestors="$(printf '%s\n' "$history" | awk '$1 ~ /^[0-9]+$/ { printf "%08X ", $1 }')" '
             index(ancestors, substr($0, 1, 8) " ") && ++copies[substr($0, 9)] > 3')
     if [ -z "$superseded" ]; then return; fi
-    away=$(query_primary "$HAOP_MONITOR_USER" "SELECT count(*) FROM pg_replication_slots
-        WHERE slot_type = 'physical' AND NOT active AND slot_name <> '$slot'") || return 0
-    if [ "$away" != 0 ]; then return; fi
+    # Right after a promotion the others may not have connected yet.
+    if [ "$primary_serves_all" != t ] && [ "$(query_primary "$HAOP_MONITOR_USER" "SELECT $all_receive")" != t ]; then return; fi
     for name in $superseded; do
         if [ -e "$PGDATA/pg_wal/archive_status/$name.ready" ]; then continue; fi
         rm -f "$PGDATA/pg_wal/$name" "$PGDATA/pg_wal/archive_status/$name.done"

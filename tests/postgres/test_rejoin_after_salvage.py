@@ -11,6 +11,7 @@ from haop.operations import failover, rejoin
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.support import with_repository
 from tests.conftest import only_local
 from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
 
@@ -136,3 +137,21 @@ def test_pg_wal_does_not_grow_with_the_failovers(shop):
         rejoin.rejoin(shop, old, ignore_event)
     await_same(shop, "counted", new, old)
     assert support.sql(shop, old, copies)[0] == (4,)
+
+
+@only_local  # the node script is the same in a container
+def test_archive_that_was_down_for_many_failovers_gets_every_timeline(runtime, folder):
+    """Its slot is on none of the new primaries, so nothing there shows that a receiver is away."""
+    made = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "repository")
+    with support.running(made) as shop:
+        shop.runtime.stop("backup")
+        for _ in range(7):
+            old, _ = crash(shop)
+            rejoin.rejoin(shop, old, ignore_event)
+        shop.runtime.start(shop.sidecar("backup"))
+
+        def timelines():
+            return {int(file.name[:8], 16) for file in (folder / "repository/wal").glob("[0-9A-F]" * 24 + "*")}
+
+        wait_until(lambda: 8 in timelines(), deadline=60, waiting_for="the archive to catch up")
+        assert timelines() == {*range(1, 9)}
