@@ -4,6 +4,7 @@
 script_is_running() { [ -e "/proc/$$/exe" ]; }
 
 quoted() {  # quotes a value for a connection string
+    case $1 in *[\\\']*) ;; *) printf "'%s'" "$1"; return ;; esac
     printf "'%s'" "$(printf '%s' "$1" | sed "s/[\\\\']/\\\\&/g")"
 }
 

@@ -37,10 +37,17 @@ valid_pages() {  # file, position of the segment, bytes to check
         awk -v at="$2" '{ offset = $1; sub(/^0+/, "", offset) } $3 == at + offset { printf "%.0f\n", $3 }'
 }
 
+# The same for a whole segment. od takes most of a second to format a recycled one, so it gets only the addresses.
+valid_pages_of_segment() {  # file, position of the segment
+    if ! command -v basenc >/dev/null; then valid_pages "$1" "$2" "$size"; return; fi  # BusyBox
+    basenc --base16 -w 16384 "$1" | awk '{ print substr($0, 17, 16) }' | basenc --base16 -d | od -v -A n -t u8 -w8 |
+        awk -v at="$2" '$1 == at + (NR - 1) * 8192 { printf "%.0f\n", $1 }'
+}
+
 # Whether a valid record follows after the end of the WAL. A server writes in order, so the WAL in between is damaged.
 # Valid pages are not enough: a killed server may have started a long record. Sets to, the end of the last page.
 continues_after_end() {  # timeline, file of the last segment, its position
-    beyond=$(valid_pages "$2" "$3" "$size" | awk -v end="$(position "$to")" '$1 >= end')
+    beyond=$(valid_pages_of_segment "$2" "$3" | awk -v end="$(position "$to")" '$1 >= end')
     # The first pages may all belong to one long record, which ends at an invalid page.
     after_gap=$(printf '%s\n' "$beyond" | awk 'NR > 1 && $1 != last + 8192 { gap = 1 } gap && count++ < 4; { last = $1 }')
     for page in $(printf '%s\n' "$beyond" | sed 4q) $after_gap $(printf '%s\n' "$beyond" | tail -n 4); do

@@ -1,5 +1,7 @@
 """The node script, the backup scan and haop's WAL reader find the same end and the same damage in real WAL."""
 
+import random
+import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -128,6 +130,17 @@ def scan(written: Written, work: Path, last: int) -> list[str]:
 def test_node_script_finds_the_end(written: Written, tmp_path: Path, content: Callable[[Written], bytes]) -> None:
     wal = written.store(tmp_path / "pg_wal", content(written))
     assert find_end(written, tmp_path) == [wal.end(Lsn(written.start))]
+
+
+@pytest.mark.parametrize("programs", ["", "command() { false; };"], ids=["coreutils", "without basenc"])
+def test_valid_pages_of_a_recycled_segment(tmp_path: Path, programs: str) -> None:
+    begin, content = 0xA_0A00_0000, bytearray(random.Random(1).randbytes(SEGMENT))
+    offsets = [0, PAGE, 80 * PAGE, SEGMENT - PAGE]
+    for offset in offsets:
+        struct.pack_into("=Q", content, offset + 8, begin + offset)
+    (tmp_path / "segment").write_bytes(content)
+    found = call(NODE, f'{programs} valid_pages_of_segment "$file" {begin}', file=tmp_path / "segment", size=SEGMENT)
+    assert found.split() == [str(begin + offset) for offset in offsets]
 
 
 UNDETECTED = pytest.mark.xfail(reason="pg_waldump reads no record of a segment with an invalid header", strict=True)
