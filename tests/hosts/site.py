@@ -22,7 +22,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_hosts
 from tests.hosts.lab import Host, hosts
-from tests.hosts.support import image
+from tests.hosts.support import image, set_fast_failover
 
 
 @contextmanager
@@ -37,7 +37,7 @@ def machines(count: int) -> Iterator[list[Host]]:
 class Site:
     """A cluster that starts with one node on each of three hosts; the other machines are spare."""
 
-    def __init__(self, folder: Path, machines: list[Host], durability: str) -> None:
+    def __init__(self, folder: Path, machines: list[Host], durability: str, *, fast_failover: bool = False) -> None:
         self.machines = machines
         self.hosts = {machine.name: machine for machine in machines[:3]}
         self.nodes = {f"db{name[1:]}": name for name in self.hosts}
@@ -45,6 +45,8 @@ class Site:
         made = support.make_project(folder / "shop", runtime="hosts", hosts=options, durability=durability, nodes=3)
         self.root, self.name = made.project.root, made.project.spec.name
         self._numbers = itertools.count(max(int(machine.address.rpartition(".")[2]) for machine in machines) + 1)
+        if fast_failover:
+            set_fast_failover(self.root)
         self.ok("up")
         self.sql("CREATE TABLE numbers (n int PRIMARY KEY); GRANT ALL ON numbers TO PUBLIC")
         self.sql("CREATE TABLE ballast AS SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n")

@@ -29,7 +29,7 @@ def running() -> Iterator[Site]:
     with machines(3) as made, support.folder() as folder:
         site = Site(folder, made, "sync")
         set_fast_failover(site.root)
-        site.ok("up", "--yes")
+        assert "restart" not in site.ok("up"), "a watcher in its old container would lack NET_ADMIN"
         assert re.search(r"connect_timeout=2&.*tcp_user_timeout=2000", site.ok("dsn"))
         yield site
 

@@ -15,7 +15,6 @@ from haop.errors import DeadlineExceeded
 from haop.model.config.hosts import PACES
 from tests import support
 from tests.hosts.site import Clients, Site, machines
-from tests.hosts.support import set_fast_failover
 
 pytestmark = [
     pytest.mark.soak_only,
@@ -171,19 +170,17 @@ def test_a_history_over_hosts_loses_nothing_and_ends_healthy(lab, folder, seed):
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_history_with_fast_failover_loses_nothing_and_ends_healthy(lab, folder, seed):
-    rng, site = random.Random(seed), new_site(lab, folder, "sync")
-    set_fast_failover(site.root)
-    site.ok("up", "--yes")
+    rng, site = random.Random(seed), new_site(lab, folder, "sync", fast_failover=True)
     play(site, rng.sample([*rng.choices(SILENCES, k=2), rng.choice(EVENTS)], 3), rng, "sync")
 
 
-def new_site(lab, folder, durability):
+def new_site(lab, folder, durability, **options):
     for machine in lab:
         machine.power_off()
         machine.lose_data()
     for machine in lab[:3]:
         machine.start()
-    return Site(folder, lab, durability)
+    return Site(folder, lab, durability, **options)
 
 
 def play(site, events, rng, durability):

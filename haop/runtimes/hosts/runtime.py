@@ -139,12 +139,16 @@ class HostsRuntime(Runtime):
             for image in {own[name].image for name in self._nodes_of(stack) if name in own}:  # it may be new
                 preflight.check_image(self._spec, stack.containers, image)
 
-        def provide(stack: HostStack) -> None:
+        def provide(stack: HostStack, report: Callable[[str], None]) -> None:
             own = placed.get(stack.host.name, {})
             for name, service in own.items():
                 changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
                 if changed and not service.reloads and self.state(name).state is State.RUNNING:
                     stack.containers.stop(name, _GRACE_SECONDS)  # it reads its files when it starts
+                    # The new files may need the new container, as a watcher needs NET_ADMIN. No build delays the start.
+                    if name in outdated and service.image and stack.containers.has_image(service.image):
+                        stack.create({name: service}, report)
+                        outdated.remove(name)
             for name in own.keys() & set(self._nodes_of(stack)):
                 shared_files.share(stack, self._project, name)
 
@@ -153,7 +157,8 @@ class HostsRuntime(Runtime):
             unreachable = on_each(self._stacks, partial(make, report=report))
             # After `haop down`, `check` had no container to read.
             shared_files.resolve_version(self._project, self._shared())
-            on_each({name: stack for name, stack in self._stacks.items() if name not in unreachable}, provide)
+            reachable = {name: stack for name, stack in self._stacks.items() if name not in unreachable}
+            on_each(reachable, partial(provide, report=report))
             init_scripts.provide(self._project, self._stacks)
             self.admit()
         return outdated
