@@ -185,14 +185,16 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
         hint = "rename the project's folder"
         raise HaopError(f"restore_command cannot contain this folder's name: {folder!s:.200}", hint=hint)
     # %f and %p are PostgreSQL's placeholders. For a missing file, neither the shell nor the server logs an error. The
-    # archive's last segment is called partial.
+    # archive's last segment is called partial. At the end of the WAL the server asks for the last segment again, and
+    # would flush each copy; without one it reads its own.
+    restore = 'cmp -s "$file" pg_wal/%f && exit 1; exec cp "$file" %p'
     path = shlex.quote(f"{folder}/").replace("%", "%%")
     conninfo = upstream(connection)
     _stop_summarizer(connection)
     override(
         connection,
         "restore_command",
-        f'for file in {path}%f {path}%f.partial; do test -f "$file" && exec cp "$file" %p; done; exit 1',
+        f'for file in {path}%f {path}%f.partial; do test -f "$file" || continue; {restore}; done; exit 1',
     )
     if is_delayed(connection):
         override(connection, "recovery_min_apply_delay", "0")
