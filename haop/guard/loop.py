@@ -219,6 +219,7 @@ class Guard:
                     self._apply(CleanupStarted(time.monotonic()))
                     self._actions.clean_up(primary)
                     self._apply(CleanupDone(primary, timeline))
+                    self._probes.wake()  # the old primary's repair has waited for this
                 case KillIntruder(node, why):
                     self._actions.kill_intruder(node, why)
                 case Reinstate(why):

@@ -77,6 +77,10 @@ class Probes:
         while self._observed:
             yield self._observed.popleft()
 
+    def wake(self) -> None:
+        """Make the next `drain` return at once."""
+        self._wakeup.set()
+
     def unconfirmed_seconds(self, primary: str) -> "Mapping[str, float]":
         """Per standby, the seconds for which it has not confirmed the WAL of `primary`."""
         return self._progress[primary].unconfirmed_seconds if primary in self._progress else {}
