@@ -124,7 +124,7 @@ class HostsRuntime(Runtime):
             on_each(self._stacks, partial(build, folder=Path(name), report=say))
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
-        """Build or pull images, create volumes and containers, write files; running containers are not changed."""
+        """Build or pull images, create volumes and containers, write files; a sidecar with new files is stopped."""
         placed, outdated = self._by_host(services), list[str]()
 
         def make(stack: HostStack, report: Callable[[str], None]) -> None:
@@ -144,9 +144,11 @@ class HostsRuntime(Runtime):
             for name, service in own.items():
                 changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
                 if changed and not service.reloads and self.state(name).state is State.RUNNING:
+                    # A watcher's new settings may need its new container: fast_failover needs NET_ADMIN.
+                    if recreate := name.startswith(WATCHER) and name in outdated:
+                        stack.compose.build([service], stack.containers.has_image, report)
                     stack.containers.stop(name, _GRACE_SECONDS)  # it reads its files when it starts
-                    # The new files may need the new container, as a watcher needs NET_ADMIN. No build delays the start.
-                    if name in outdated and service.image and stack.containers.has_image(service.image):
+                    if recreate:
                         stack.create({name: service}, report)
                         outdated.remove(name)
             for name in own.keys() & set(self._nodes_of(stack)):
