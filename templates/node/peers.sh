@@ -1,6 +1,6 @@
 # --- The other nodes: the search for the primary, and the replication slot on it.
 
-# Whether every other receiver of a primary's WAL is connected. The archive creates its slot only when it connects.
+# Whether every other receiver of a primary's WAL is connected. An archive that is down creates no slot on a new primary.
 all_receive="NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active AND slot_name <> '$slot')
     ${archive_slot:+AND EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '$archive_slot')}"
 

@@ -56,6 +56,7 @@ prepare_rewind() {
 
 prepare_to_follow() {  # sets diverged if a rewind is needed
     if shut_down_at_fork; then return; fi
+    primary_serves_all=  # the rest may take minutes, in which a receiver may leave
     if crashed_at_fork; then
         replay_to_fork
         if has_reached_fork && ! has_unlogged_file_names; then
