@@ -61,7 +61,8 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
 
     def streaming() -> ClusterStatus | None:
         nonlocal primary_seen, observed_at
-        if SYSTEM_CLOCK.monotonic() - observed_at < _SCRIPT_SECONDS and any(map(members.data.rejoining, names)):
+        is_recent = SYSTEM_CLOCK.monotonic() - observed_at < _SCRIPT_SECONDS
+        if is_recent and names and all(map(members.data.rejoining, names)):
             return None
         status, observed_at = members.observe(), SYSTEM_CLOCK.monotonic()
         if status.primaries or status.refusing_primary or _primary_is_starting(members, status):
