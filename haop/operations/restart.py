@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from haop.cluster import Cluster
 from haop.cluster.feature import planned_stop, prepare_switchover
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.service import Kind, State
 from haop.operations import render, status
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -22,7 +23,15 @@ def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
     """
     cluster.runtime.check(cluster.settings())
     render.write(cluster.project, cluster.stack())
-    return cluster.runtime.create(cluster.services(), progress.step)
+    runtime, services = cluster.runtime, cluster.services()
+    others = (each for each in services.values() if each.kind is Kind.SIDECAR)
+    running = [each for each in others if runtime.state(each.name).state is State.RUNNING]
+    try:
+        return runtime.create(services, progress.step)
+    finally:
+        for service in running:  # over hosts, `create` stops those whose files have changed
+            if runtime.state(service.name).state in {State.STOPPED, State.ABSENT}:
+                runtime.start(service)
 
 
 def is_primary(cluster: Cluster, name: str) -> bool:

@@ -21,6 +21,7 @@ from haop.engines.patroni.engine import PatroniEngine
 from haop.etcd import https
 from haop.model.health import Health
 from haop.model.server import Role
+from haop.model.service import State
 from haop.operations import status
 from haop.operations.up import up
 from haop.project import actor, guard_hold, load
@@ -135,6 +136,13 @@ def test_a_rolling_restart_ends_healthy(haop: Haop, shop: Cluster) -> None:
     after = {node.name: node.server.started_at for node in shop.engine.observe().reachable}
     assert all(after[name] > before[name] for name in before)
     assert status.observe(shop).health is Health.HEALTHY
+
+
+def test_restart_starts_a_watcher_whose_files_have_changed(haop: Haop, shop: Cluster) -> None:
+    (watcher,) = (name for name in shop.services() if name.startswith("watch-"))
+    shop.runtime.amend(watcher, "watch.json", lambda text: f"{text}\n")
+    done = haop("-C", str(shop.project.root), "restart", support.standby_of(shop))
+    assert (done.code, shop.runtime.state(watcher).state) == (0, State.RUNNING), done.out + done.err
 
 
 def test_standby_is_rebuilt(haop: Haop, shop: Cluster) -> None:
