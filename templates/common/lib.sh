@@ -3,6 +3,16 @@
 # For background loops. Not kill -0: that succeeds for a killed process until its parent has reaped it.
 script_is_running() { [ -e "/proc/$$/exe" ]; }
 
+# For psql during a failover. In Debian's images PATH leads to a wrapper in Perl, which takes seven times as long to start.
+# shellcheck disable=SC2154 # every script that connects to PostgreSQL sets bin
+find_psql() {
+    if [ -z "$bin" ] && [ -x "/usr/lib/postgresql/${PG_MAJOR:-}/bin/psql" ]; then
+        printf '%s' "/usr/lib/postgresql/$PG_MAJOR/bin/psql"
+    else
+        printf '%s' "${bin}psql"
+    fi
+}
+
 quoted() {  # quotes a value for a connection string
     case $1 in *[\\\']*) ;; *) printf "'%s'" "$1"; return ;; esac
     printf "'%s'" "$(printf '%s' "$1" | sed "s/[\\\\']/\\\\&/g")"

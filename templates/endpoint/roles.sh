@@ -1,7 +1,9 @@
 # --- A session on each node, which writes the node's role to a file for follow.lua.
 
 # Reports ten times a second, and each change at once. A standby that has lost its primary may be promoted at any moment, so
-# it is polled more often for a while. Each COMMIT releases the snapshot, which would block vacuum.
+# for writers it is polled more often for a while. Each COMMIT releases the snapshot, which would block vacuum.
+alone_seconds=0.003
+if [ "${HAOP_LEADS_TO:-}" = standby ]; then alone_seconds=0.025; fi
 watch="DO \$\$DECLARE is_now text; was text; beat int := 0; changed timestamptz; reported timestamptz; BEGIN LOOP
 is_now := CASE WHEN (pg_stat_file('FENCED.txt', true)).size IS NOT NULL THEN 'fenced 0'
 WHEN NOT pg_is_in_recovery() THEN 'primary ' || left(pg_walfile_name(pg_current_wal_lsn()), 8)
@@ -9,11 +11,11 @@ WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby 0' ELSE 'alone 0' E
 IF is_now IS DISTINCT FROM was THEN was := is_now; changed := now(); reported := 'epoch'; END IF;
 IF now() - reported > '90 ms' THEN beat := beat % 1000 + 1; reported := now();
 RAISE INFO 'role: % % % %', is_now, host(inet_server_addr()), inet_server_port(), beat; END IF;
-PERFORM pg_sleep(CASE WHEN is_now LIKE 'primary%' THEN 0.1 WHEN is_now LIKE 'alone%' AND now() - changed < '10 s' THEN 0.003 ELSE 0.025 END);
+PERFORM pg_sleep(CASE WHEN is_now LIKE 'primary%' THEN 0.1 WHEN is_now LIKE 'alone%' AND now() - changed < '10 s' THEN $alone_seconds ELSE 0.025 END);
 COMMIT; END LOOP; END\$\$"
 
 query() {  # host, port, statement
-    PGPASSWORD=$(cat "$HAOP_SECRETS/password") "${bin}psql" -XAtqw -v VERBOSITY=terse -c "$3" \
+    PGPASSWORD=$(cat "$HAOP_SECRETS/password") "$(find_psql)" -XAtqw -v VERBOSITY=terse -c "$3" \
         -d "host=$1 port=$2 user=$(quoted "$HAOP_MONITOR_USER") dbname=postgres application_name=haop_endpoint connect_timeout=2
         keepalives_idle=2 keepalives_interval=1 keepalives_count=3$(auth_options)"
 }

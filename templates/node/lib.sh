@@ -35,7 +35,7 @@ conninfo() {  # host, port, user
 }
 
 sql() {  # host, port, user, statement, optionally another one
-    "${bin}psql" -XAtqw -F ' ' -d "$(conninfo "$1" "$2" "$3") dbname=postgres" -c "$4" ${5:+-c "$5"}
+    "$(find_psql)" -XAtqw -F ' ' -d "$(conninfo "$1" "$2" "$3") dbname=postgres" -c "$4" ${5:+-c "$5"}
 }
 
 control_value() {  # data directory, label of pg_controldata

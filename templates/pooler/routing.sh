@@ -5,7 +5,7 @@ conninfo() {  # host, port
         " application_name=pooler connect_timeout=2$(auth_options)"
 }
 
-query() { timeout 10 "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -d "$@" 2>/dev/null; }  # connection string, arguments of psql
+query() { timeout 10 "$(find_psql)" -XAtqw -v ON_ERROR_STOP=1 -d "$@" 2>/dev/null; }  # connection string, arguments of psql
 
 primary_address() { cat "$state"/primary-* 2>/dev/null | sed 's/host=//; s/port=//; q'; }  # host and port; nothing without a primary
 
