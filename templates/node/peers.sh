@@ -1,6 +1,7 @@
 # --- The other nodes: the search for the primary, and the replication slot on it.
 
 # Whether every other receiver of a primary's WAL is connected. An archive that is down creates no slot on a new primary.
+# shellcheck disable=SC2016 # the single quotes are those of SQL
 all_receive="NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active AND slot_name <> '$slot')
     ${archive_slot:+AND EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '$archive_slot')}"
 
