@@ -15,7 +15,6 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
 _NO_PRIMARY_SECONDS = 8.0  # a busy server may not answer for some seconds
-_SCRIPT_SECONDS = 1.0  # between two observations while node scripts run, which would be slowed down by more
 
 _SETTINGS, _WAL = PurePosixPath("postgresql.auto.conf"), PurePosixPath("pg_wal")
 
@@ -57,17 +56,14 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
     Raises:
         NoPrimary: there has been none for some seconds. The guard does not replace it while a command runs.
     """
-    primary_seen = observed_at = SYSTEM_CLOCK.monotonic()
+    primary_seen = SYSTEM_CLOCK.monotonic()
 
     def streaming() -> ClusterStatus | None:
-        nonlocal primary_seen, observed_at
-        is_recent = SYSTEM_CLOCK.monotonic() - observed_at < _SCRIPT_SECONDS
-        if is_recent and names and all(map(members.data.rejoining, names)):
-            return None
-        status, observed_at = members.observe(), SYSTEM_CLOCK.monotonic()
+        nonlocal primary_seen
+        status, now = members.observe(), SYSTEM_CLOCK.monotonic()
         if status.primaries or status.refusing_primary or _primary_is_starting(members, status):
-            primary_seen = observed_at
-        elif observed_at - primary_seen > _NO_PRIMARY_SECONDS:
+            primary_seen = now
+        elif now - primary_seen > _NO_PRIMARY_SECONDS:
             raise NoPrimary(f"no primary answers: {', '.join(sorted(names))} cannot stream", hint="haop status")
         return _all_stream(members, status, names)
 

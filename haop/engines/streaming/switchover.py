@@ -59,10 +59,8 @@ class Switchover:
 
     def _run(self, progress: Progress, note: EventCallback) -> tuple[str, ...]:
         members, project = self._members, self._members.project
-        with progress.step(f"checkpoint; {self.plan.new} catches up"), ThreadPoolExecutor(2, "prepare") as pool:
-            # Later these would take the processor from returning clients. An error recurs where the result is needed.
-            pool.submit(self._runtime.prepare_create)
-            pool.submit(members.services)
+        with progress.step(f"checkpoint; {self.plan.new} catches up"), ThreadPoolExecutor(1, "services") as pool:
+            pool.submit(members.services)  # its first call is slow; an error recurs where the result is needed
             try:
                 self.catch_up()
             except HaopError as error:
@@ -144,6 +142,7 @@ class Switchover:
             raise
         with stopping:  # Docker needs some tenths of a second more; synchronous commits wait for the other standbys
             self._members.repoint_standbys(status, self.plan.new, self._note)
+            self._runtime.prepare_create()
 
     def _fence_if_dead(self) -> bool:
         self._dead = self._members.data.fence_dead(self.plan.old)
