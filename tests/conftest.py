@@ -9,7 +9,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import warnings
 from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
@@ -227,12 +226,8 @@ def default_ports() -> Iterator[None]:
 
 
 @pytest.fixture
-def no_docker(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Makes Docker unreachable. Its client library leaks a socket that it could not connect."""
-    warnings.filterwarnings("ignore", "unclosed <socket", ResourceWarning)  # until pytest resets it, after this test
+def no_docker(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent.sock")
-    yield
-    gc.collect()
 
 
 def wheel(wanted: str, python: str, where: Path) -> Path:

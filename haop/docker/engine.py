@@ -17,6 +17,7 @@ import requests
 from docker import APIClient
 from docker.context import ContextAPI
 from docker.errors import APIError, DockerException, NotFound
+from docker.transport.unixconn import UnixHTTPConnection
 from docker.utils import kwargs_from_env
 from requests import Response
 from urllib3.exceptions import ReadTimeoutError
@@ -36,6 +37,16 @@ _LOOPBACK = {"localhost", "127.0.0.1", "::1"}
 _NOT_RUNNING = "start Docker, or install it: https://docs.docker.com/engine/install/"
 
 _HEADER = struct.Struct(">BxxxL")  # stream of the next chunk (1 stdout, 2 stderr), its size in bytes
+
+
+def _connect_unix(self: UnixHTTPConnection) -> None:
+    """The SDK's own method keeps the socket only once it is connected, so nothing closes one that was refused."""
+    self.sock = socket.socket(socket.AF_UNIX)
+    self.sock.settimeout(self.timeout)
+    self.sock.connect(self.unix_socket)
+
+
+UnixHTTPConnection.connect = _connect_unix  # type: ignore[method-assign]
 
 
 def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
@@ -149,7 +160,7 @@ def _require_local(address: str) -> None:
 
 
 def _check_socket(address: str) -> None:
-    """Fail if nothing listens on a local socket; after a failed attempt the SDK would leave its own socket open."""
+    """Fail if nothing listens on a local socket, with the kernel's reason: the SDK would wrap it in a long message."""
     _, separator, path = address.partition("unix://")
     if separator:
         with socket.socket(socket.AF_UNIX) as connection:

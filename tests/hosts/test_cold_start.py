@@ -11,8 +11,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.hosts.site import Clients, Site, machines
 
-# docker-py leaves a socket to the garbage collector when a host refuses the connection.
-pytestmark = [pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"), pytest.mark.matrix_only]
+pytestmark = pytest.mark.matrix_only
 
 
 @pytest.fixture(scope="module")

@@ -29,8 +29,7 @@ from tests.conftest import require_hosts
 from tests.hosts.lab import hosts
 from tests.hosts.support import image
 
-# docker-py leaves a socket to the garbage collector when a host refuses the connection.
-pytestmark = [pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"), pytest.mark.matrix_only]
+pytestmark = pytest.mark.matrix_only
 
 MB = 2**20
 DISK_MB = 400  # the size of db1's disk

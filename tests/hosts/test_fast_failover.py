@@ -15,12 +15,7 @@ from tests import support
 from tests.hosts.site import Clients, Site, machines
 from tests.hosts.support import set_fast_failover
 
-pytestmark = [
-    pytest.mark.matrix_only,
-    pytest.mark.timeout(900),
-    # docker-py leaves a socket to the garbage collector when a host refuses the connection.
-    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
-]
+pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(900)]
 ENDED = "its key is deleted"
 
 

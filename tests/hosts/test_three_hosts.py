@@ -34,9 +34,6 @@ from tests.hosts.site import Clients, Site
 from tests.hosts.site import machines as lab_of
 from tests.hosts.support import Writer, doctor_findings
 
-# docker-py leaves a socket to the garbage collector when a host refuses the connection.
-pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-
 
 @pytest.fixture(scope="module")
 def site() -> Iterator[Site]:

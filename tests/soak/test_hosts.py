@@ -16,12 +16,7 @@ from haop.model.config.hosts import PACES
 from tests import support
 from tests.hosts.site import Clients, Site, machines
 
-pytestmark = [
-    pytest.mark.soak_only,
-    pytest.mark.timeout(1200),
-    # docker-py leaves a socket to the garbage collector when a host refuses the connection.
-    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
-]
+pytestmark = [pytest.mark.soak_only, pytest.mark.timeout(1200)]
 
 
 def down_and_up_with_a_host_late(site, rng):
