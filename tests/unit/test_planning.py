@@ -151,6 +151,7 @@ def test_minimal_config_takes_the_defaults() -> None:
             "[postgres.parameters]\nmax_replication_slots = 1\n[database]",
             "max_replication_slots: expected at least 2",
         ),
+        ("[database]", "[patroni]\nfast_failover = true\n[database]", 'patroni: only with runtime = "hosts"'),
         ("[database]", "[nonsense]\n[database]", "nonsense: unknown key"),
     ],
 )

@@ -53,6 +53,7 @@ RUNTIMES = ("compose", "local", "hosts")
 ENVIRONMENTS = ("test", "production")
 
 _IGNORED = {"local": (), "compose": ("local",), "hosts": ("guard", "local")}  # tables, by runtime
+_OF_HOSTS = ("hosts", "etcd", "patroni")
 _WORD = re.compile(r"[A-Za-z]+")
 _ANY_FOLDER = re.compile(r".+", re.DOTALL)
 _NODE_NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
@@ -247,6 +248,8 @@ class ClusterSpec:
         top.over_hosts = runtime == HOSTS.runtime
         engine = (cluster.matching("engine", _WORD, "the name of an engine") or "streaming").lower()
         _check_engine(engine, runtime)
+        if runtime != HOSTS.runtime and (key := next((name for name in _OF_HOSTS if name in top.values), None)):
+            raise SpecError(key, 'only with runtime = "hosts" and engine = "patroni"; to get there: haop move')
         hosts_spec = HostsSpec.from_tables(top) if runtime == HOSTS.runtime else NO_HOSTS
         sidecars = _sidecars(top, kinds or (), runtime, hosts_spec)
         first = DatabaseSpec(
