@@ -7,7 +7,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import planned_stop, prepare_switchover
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
-from haop.operations import render, status
+from haop.operations import render, sizing, status
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -22,6 +22,7 @@ def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
         Refused: the nodes could not start with these settings; nothing was changed.
     """
     cluster.runtime.check(cluster.settings())
+    sizing.require_memory(cluster.project.spec)
     render.write(cluster.project, cluster.stack())
     runtime, services = cluster.runtime, cluster.services()
     others = (each for each in services.values() if each.kind is Kind.SIDECAR)

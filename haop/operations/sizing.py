@@ -1,11 +1,12 @@
-"""Measures the machine of a new cluster, and warns if its settings do not fit into memory."""
+"""Measures the machine of a new cluster, and checks that its settings fit into memory."""
 
+import mmap
 import os
 import shutil
 from contextlib import closing, suppress
 from pathlib import Path
 
-from haop.errors import HaopError
+from haop.errors import HaopError, Refused
 from haop.model.config.sizing import Machine
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
@@ -25,27 +26,53 @@ def measure(spec: ClusterSpec, folder: Path) -> Machine | None:
     return Machine(_memory(), _free_disk(next(path for path in (folder, *folder.parents) if path.exists())))
 
 
+def require_memory(spec: ClusterSpec) -> None:
+    """Check that a server could get its shared_buffers: PostgreSQL's own check of the settings does not try.
+
+    Raises:
+        Refused: they exceed the machine's memory, and the kernel grants them neither from swap nor by overcommit.
+    """
+    if spec.hosts or (buffers := _shared_buffers(spec)) <= (limit := _memory()):
+        return
+    try:
+        mmap.mmap(-1, buffers).close()  # as the server does; no page is touched
+    except (OSError, OverflowError):
+        raise Refused(
+            f"shared_buffers is {size(buffers)}, and the machine has {size(limit)}: no node could start",
+            hint=_hint(spec, "at most a quarter of that"),
+        ) from None
+
+
 def findings(spec: ClusterSpec) -> tuple[Finding, ...]:
     """A warning if shared_buffers take half of `[compose] memory`, or all of the machine's: nodes would be killed."""
-    text = {**spec.sizing, **spec.parameters}.get("shared_buffers", "0")
-    try:
-        buffers = int(text) * 8192 if text.isdecimal() else parse_size(text)
-    except ValueError:  # a form that only PostgreSQL reads
-        return ()
+    buffers = _shared_buffers(spec)
     if spec.compose.memory and buffers > (limit := parse_size(spec.compose.memory)) / 2:
         memory, remedy = f"each node's memory limit is {size(limit)}", "a quarter of the limit, or raise compose.memory"
     elif buffers and not spec.hosts and buffers > (limit := _memory()):
         memory, remedy = f"the machine has {size(limit)}", "at most a quarter of that, before a node restarts"
     else:
         return ()
-    table = "parameters" if "shared_buffers" in spec.parameters else "sizing"
     finding = Finding(
         code="memory-short",
         severity=Severity.WARNING,
         message=f"shared_buffers is {size(buffers)}, and {memory}",
-        hint=f"set shared_buffers under [postgres.{table}] to {remedy}",
+        hint=_hint(spec, remedy),
     )
     return (finding,)
+
+
+def _shared_buffers(spec: ClusterSpec) -> int:
+    """In bytes; 0 if haop.toml has none, or has it in a form that only PostgreSQL reads."""
+    text = {**spec.sizing, **spec.parameters}.get("shared_buffers", "0")
+    try:
+        return int(text) * 8192 if text.isdecimal() else parse_size(text)
+    except ValueError:
+        return 0
+
+
+def _hint(spec: ClusterSpec, remedy: str) -> str:
+    table = "parameters" if "shared_buffers" in spec.parameters else "sizing"
+    return f"set shared_buffers under [postgres.{table}] to {remedy}"
 
 
 def _of_docker() -> Machine | None:

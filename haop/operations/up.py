@@ -71,6 +71,7 @@ def up(
     for feature in features():
         feature.before_up(cluster)
     cluster.runtime.check(cluster.settings())
+    sizing.require_memory(cluster.project.spec)
     services = cluster.services()
     engine.check(services)
     if rearrangement:

@@ -232,12 +232,23 @@ def test_invalid_setting_is_refused_without_changes(shop: Shop) -> None:
     assert shop.start_times() == before
 
 
+@pytest.mark.parametrize("command", ["up", "restart"])
+def test_shared_buffers_beyond_the_machine_stop_no_node(shop: Shop, command: str) -> None:
+    config, before = shop.root / "haop.toml", shop.start_times()
+    kept = config.read_text()
+    shop.set_parameters(shared_buffers="4000GB")
+    done = shop.haop(command, "--yes")
+    config.write_text(kept)
+    assert (done.code, "shared_buffers under [postgres.parameters]" in done.err) == (2, True), done.err
+    assert shop.start_times() == before
+
+
 def test_setting_that_prevents_startup_spares_primary(shop: Shop) -> None:
     primary = support.primary_of(shop.cluster)
     before = shop.start_times()[primary]
     config = shop.root / "haop.toml"
     kept = config.read_text()
-    shop.set_parameters(huge_pages="on", shared_buffers="4000GB")
+    shop.set_parameters(huge_pages="on", huge_page_size="8MB")  # neither x86-64 nor ARM has such pages
     with pytest.raises(HaopError, match=r"db\d ended: "):
         shop.up(consent_given)
     assert shop.start_times()[primary] == before
