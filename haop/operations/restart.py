@@ -25,14 +25,15 @@ def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
     sizing.require_memory(cluster.project.spec)
     render.write(cluster.project, cluster.stack())
     runtime, services = cluster.runtime, cluster.services()
-    others = (each for each in services.values() if each.kind is Kind.SIDECAR)
-    running = [each for each in others if runtime.state(each.name).state is State.RUNNING]
+    sidecars = {name: runtime.state(name).state for name, each in services.items() if each.kind is Kind.SIDECAR}
+    # One that is new, or has a new host, is left to `haop up`: nothing here would start it.
+    present = {name: each for name, each in services.items() if sidecars.get(name) is not State.ABSENT}
     try:
-        return runtime.create(services, progress.step)
+        return runtime.create(present, progress.step)
     finally:
-        for service in running:  # over hosts, `create` stops those whose files have changed
-            if runtime.state(service.name).state in {State.STOPPED, State.ABSENT}:
-                runtime.start(service)
+        for name, before in sidecars.items():  # over hosts, `create` stops those whose files have changed
+            if before is State.RUNNING and runtime.state(name).state in {State.STOPPED, State.ABSENT}:
+                runtime.start(services[name])
 
 
 def is_primary(cluster: Cluster, name: str) -> bool:

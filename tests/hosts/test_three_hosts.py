@@ -15,7 +15,9 @@ import yaml
 from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
+from haop.docker.compose import Compose
 from haop.engines.base import ignore_event
+from haop.errors import CommandFailed
 from haop.etcd import client
 from haop.model.health import Health
 from haop.model.service import State
@@ -32,7 +34,7 @@ from tests.findings import assert_outcome, backup_disk
 from tests.hosts.lab import Host
 from tests.hosts.site import Clients, Site
 from tests.hosts.site import machines as lab_of
-from tests.hosts.support import Writer, doctor_findings
+from tests.hosts.support import Writer, doctor_findings, set_fast_failover
 
 
 @pytest.fixture(scope="module")
@@ -258,6 +260,40 @@ def test_restore_works_with_backups_on_a_standbys_host(
     config.write_text(before)
     assert haop(*where, "up", "--yes", "--prune").code == 0
     support.await_health(plain)
+
+
+def test_restart_leaves_a_backup_service_with_a_new_host_to_up(site, tmp_path):
+    config, (first, second, _) = site.root / "haop.toml", site.machines
+    before = config.read_text()
+    tmp_path.chmod(0o755)
+    with_repository(site.cluster, tmp_path / "backups", f'times = []\nhost = "{first.name}"')
+    site.haop("up", "--yes")
+    config.write_text(config.read_text().replace(f'[]\nhost = "{first.name}"', f'[]\nhost = "{second.name}"'))
+    site.haop("restart", support.standby_of(site.cluster))
+    after_restart = ["backup" in site.containers(machine) for machine in (first, second)]
+    site.haop("up", "--yes")
+    after_up = ["backup" in site.containers(machine) for machine in (first, second)]
+    config.write_text(before)
+    site.ok("up", "--yes", "--prune")
+    assert (after_restart, after_up) == ([True, False], [False, True])
+
+
+def test_failed_build_on_one_host_stops_no_watcher_on_another(site, monkeypatch):
+    def build(compose, services, *_):
+        if any(service.name == "watch-h2" for service in services):
+            raise CommandFailed("no space left on device")
+
+    config = site.root / "haop.toml"
+    before = config.read_text()
+    set_fast_failover(site.root)
+    with monkeypatch.context() as patch:
+        patch.setattr(Compose, "build", build)
+        with pytest.raises(CommandFailed, match="no space"):
+            up(site.cluster, support.Quiet())
+    running = [f"watch-{machine.name}" in site.containers(machine) for machine in site.machines]
+    config.write_text(before)
+    site.ok("up", "--yes")
+    assert running == [True] * 3
 
 
 def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(

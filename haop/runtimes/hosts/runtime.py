@@ -127,10 +127,13 @@ class HostsRuntime(Runtime):
         """Build or pull images, create volumes and containers, write files; a sidecar with new files is stopped."""
         placed, outdated = self._by_host(services), list[str]()
 
+        def is_old_watcher(name: str) -> bool:
+            return name.startswith(WATCHER) and name in outdated
+
         def make(stack: HostStack, report: Callable[[str], None]) -> None:
             own = placed.get(stack.host.name, {})
-            # By haop.toml, not by `services`: a caller may name only some.
-            sidecars = {name: self._spec.host_of(name) == stack.host.name for name in self._spec.sidecars}
+            # A sidecar leaves its former host only for a caller that creates it on the new one.
+            sidecars = {name: name in own for name in self._spec.sidecars if name in services}
             optional = {**self._hosts.on(stack.host.name), **sidecars}
             del optional[f"{VOTER}{stack.host.name}"]  # etcd must expel its member first
             for name in (name for name, wanted in optional.items() if not wanted):
@@ -138,17 +141,17 @@ class HostsRuntime(Runtime):
             outdated.extend(stack.create(own, report))
             for image in {own[name].image for name in self._nodes_of(stack) if name in own}:  # it may be new
                 preflight.check_image(self._spec, stack.containers, image)
+            # Here, so that a build that fails on one host has stopped nothing on another.
+            if watchers := [each for each in own.values() if is_old_watcher(each.name) and not stack.has_files(each)]:
+                stack.compose.build(watchers, stack.containers.has_image, report)
 
         def provide(stack: HostStack, report: Callable[[str], None]) -> None:
             own = placed.get(stack.host.name, {})
             for name, service in own.items():
                 changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
                 if changed and not service.reloads and self.state(name).state is State.RUNNING:
-                    # A watcher's new settings may need its new container: fast_failover needs NET_ADMIN.
-                    if recreate := name.startswith(WATCHER) and name in outdated:
-                        stack.compose.build([service], stack.containers.has_image, report)
                     stack.containers.stop(name, _GRACE_SECONDS)  # it reads its files when it starts
-                    if recreate:
+                    if is_old_watcher(name):  # its new settings may need its new container: NET_ADMIN for fast_failover
                         stack.create({name: service}, report)
                         outdated.remove(name)
             for name in own.keys() & set(self._nodes_of(stack)):

@@ -160,6 +160,24 @@ class HostStack:
 
     def provide(self, service: Service) -> bool:
         """Write the files of a service into its own volume. Returns whether they have changed."""
+        shared, secrets = self._files_of(service)
+        if self._has_digest(service.name, secrets[_DIGEST]):
+            return False
+        owner = _owner(service.user)
+        self.containers.files.put(service.name, FILES, packed(shared, owner, 0o444))
+        self.containers.files.put(service.name, FILES, packed(secrets, owner))
+        return True
+
+    def has_files(self, service: Service) -> bool:
+        """Whether `provide` would change nothing."""
+        _, secrets = self._files_of(service)
+        return self._has_digest(service.name, secrets[_DIGEST])
+
+    def _has_digest(self, service: str, digest: str) -> bool:
+        return self.containers.files.read(service, FILES / _DIGEST) == digest.encode()
+
+    def _files_of(self, service: Service) -> tuple[dict[str, str], dict[str, str]]:
+        """The files that everybody may read; and the secret ones, last of them a digest of all."""
         # A script is copied there, too; the servers' user runs it.
         scripts = (
             [each for each in self._project.stack.iterdir() if each.suffix in _SCRIPT_SUFFIXES]
@@ -173,12 +191,7 @@ class HostStack:
                 secrets[PATRONI], self.admitted(service.name), self._hosts
             )
         digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
-        if self.containers.files.read(service.name, FILES / _DIGEST) == digest.encode():
-            return False
-        owner = _owner(service.user)
-        self.containers.files.put(service.name, FILES, packed(shared, owner, 0o444))
-        self.containers.files.put(service.name, FILES, packed({**secrets, _DIGEST: digest}, owner))
-        return True
+        return shared, {**secrets, _DIGEST: digest}
 
     def amend(self, service: str, file: str, change: "Callable[[str], str]") -> None:
         """Change one of the files that `provide` has written; its next call writes them all again."""
