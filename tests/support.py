@@ -171,11 +171,18 @@ def make_project(
     return Cluster.of(load(root))
 
 
-def endpoint_table(runtime: str) -> str:
-    """The `[endpoint]` table for `haop.toml`; skips if HAProxy is missing."""
-    if runtime == "local" and not shutil.which("haproxy", path="/usr/sbin:/usr/bin"):
+def haproxy() -> str:
+    """The path of HAProxy; skips if it is missing."""
+    if not (path := shutil.which("haproxy", path="/usr/sbin:/usr/bin")):
         is_required = "haproxy" in os.environ.get("HAOP_REQUIRE", "").split(",")
         (pytest.fail if is_required else pytest.skip)("haproxy is not on this machine")
+    return path
+
+
+def endpoint_table(runtime: str) -> str:
+    """The `[endpoint]` table for `haop.toml`; skips if HAProxy is missing."""
+    if runtime == "local":
+        haproxy()
     return f"[endpoint]\nport = {free_ports(2)}\n\n"
 
 
