@@ -21,11 +21,12 @@ USER 0
 RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
     && install -d -m 755 /etc/haop
 COPY --from=made /opt/patroni /opt/patroni
-COPY agent/__init__.py agent/etcd.py agent/fast_failover.py agent/fault.py agent/fence.py agent/reporter.py \
-    agent/rewind.py agent/slots.py agent/start.py agent/votes.py agent/watcher.py /opt/haop/haop/agent/
+COPY agent/__init__.py agent/etcd.py agent/fast_failover.py agent/fault.py agent/fence.py agent/pre_promote.py \
+    agent/reporter.py agent/rewind.py agent/slots.py agent/start.py agent/votes.py agent/watcher.py /opt/haop/haop/agent/
 # The launchers have the same paths in the image of every release.
 RUN launcher() { printf '#!/opt/patroni/bin/python\nfrom haop.agent.%s import main\nraise SystemExit(main())\n' "$1"; } \
     && launcher fault >/opt/haop/fault.py \
+    && launcher pre_promote >/opt/haop/pre_promote.py \
     && launcher rewind >/opt/haop/rewind.py \
     && launcher start >/opt/haop/start.py \
     && launcher watcher >/opt/haop/watch.py \

@@ -7,6 +7,7 @@ In the Patroni image (compose/patroni/Dockerfile):
     reporter  a thread of the watcher: reports the containers and disks of its host, for metrics and notifications
     slots     a thread of the watcher: makes logical slots follow the primary
     fast_failover  a thread of the watcher: ends the lease of a silent host; `votes` decides, `fence` cuts
+    pre_promote  with fast_failover: keeps Patroni from promoting a node that has lost the leader key
     etcd      the client of etcd that these share
     rewind    wraps pg_rewind for Patroni
     fault     injects the fault of a drill into a host

@@ -3,7 +3,7 @@
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 import requests
 
@@ -42,6 +42,13 @@ class Keys:
         self.members = members
         self._prefix = prefix
         self._session = session()
+
+    @classmethod
+    def of_patroni(cls, config: Document) -> Self:
+        """The keys of the cluster in this patroni.yml. The node's own host is tried first: another may be silent."""
+        own = config["restapi"]["connect_address"].rpartition(":")[0]
+        members = sorted(config["etcd3"]["hosts"], key=lambda member: member.rpartition(":")[0] != own)
+        return cls([f"https://{member}" for member in members], f"{config['namespace']}{config['scope']}/")
 
     def read(self, *names: str) -> dict[str, Entry]:
         """These keys at one revision, linearizably. A name that ends in a slash stands for all keys below it."""

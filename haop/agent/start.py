@@ -5,17 +5,21 @@ import os
 import signal
 import sys
 from pathlib import Path
+from typing import Any
 
 PATRONI = ("/opt/patroni/bin/patroni", "/etc/haop/patroni.yml")
+
+
+def patroni_config() -> dict[str, Any]:
+    return dict(json.loads(Path(PATRONI[1]).read_text(encoding="utf-8")))
 
 
 def main() -> None:
     """Replace this process by Patroni."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
-    config = json.loads(Path(PATRONI[1]).read_text(encoding="utf-8"))
+    config = patroni_config()
     if config.get("haop", {}).get("fast_failover"):
         from haop.agent import etcd, fast_failover  # noqa: PLC0415 - would delay the start of every other node
 
-        members = [f"https://{member}" for member in config["etcd3"]["hosts"]]
-        fast_failover.await_cut(etcd.Keys(members, f"{config['namespace']}{config['scope']}/"), config["name"])
+        fast_failover.await_cut(etcd.Keys.of_patroni(config), config["name"])
     os.execv(PATRONI[0], (*PATRONI, *sys.argv[1:]))  # noqa: S606 - a fixed program

@@ -4,10 +4,13 @@ import json
 import re
 import time
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
+from haop.agent.etcd import encoded
 from haop.engines.patroni import survey
+from haop.etcd import client
 from haop.model.config.hosts import PACES
 from haop.system.programs import run
 from haop.system.waiting import wait_until
@@ -92,6 +95,34 @@ def test_primary_that_only_its_clients_reach_acknowledges_nothing_beside_the_new
         assert site.primary in others
         assert (clients.lost(), clients.two_primaries()) == (set(), [])
     print(f"write gap: {clients.longest_gap:.1f} s")
+
+
+def test_old_leader_with_a_stale_view_of_etcd_is_not_promoted_again(site):
+    """Its own member of etcd stays cut off and still shows its key; its lease is renewed through another member."""
+    old, others, cluster = site.primary, standbys(site), site.cluster
+    voters = [each for each in cluster.engine.voters() if each.host != site.machine(old).address]
+    ask = partial(client.request, voters, cluster.project.tls)
+    (key,) = ask("kv/range", {"key": encoded(f"/haop/{site.name}/leader")})["kvs"]
+    ended, begun = logged(site, others, ENDED), str(time.time())
+
+    def has_logged(pattern):
+        ask("lease/keepalive", {"ID": key["lease"]})  # on a busy machine it would expire too soon
+        return re.search(pattern, docker(site, old, "logs", "--since", begun, f"{site.name}-{old}-1"), re.DOTALL)
+
+    rules = "type filter hook input priority -20; tcp dport 2380 drop; tcp sport 2380 drop;"
+    with Clients(site) as clients:
+        with site.deaf(old, others):
+            site.machine(old).run("nft", f"table ip raft {{ chain in {{ {rules} }}; }}")
+            wait_until(lambda: logged(site, others, ENDED) > ended, deadline=60, waiting_for="the lease to be ended")
+            renewing = f"demoted self because DCS.*Lock owner: {old};"
+            wait_until(partial(has_logged, renewing), deadline=90, waiting_for="a renewal after the demotion")
+        try:
+            wait_until(partial(has_logged, "because I had the session lock"), deadline=30, waiting_for="its attempt")
+        finally:
+            site.machine(old).run("nft", "delete table ip raft")
+        wait_until(partial(has_logged, "following a leader"), deadline=90, waiting_for=f"{old} to follow")
+        assert not has_logged("selected new timeline")
+        assert (clients.lost(), clients.two_primaries()) == (set(), [])
 
 
 def test_cuts_end_if_the_old_leader_takes_its_key_back(site):

@@ -33,6 +33,7 @@ _AGENT = (
     "fast_failover.py",
     "fault.py",
     "fence.py",
+    "pre_promote.py",
     "reporter.py",
     "rewind.py",
     "slots.py",
@@ -40,6 +41,8 @@ _AGENT = (
     "votes.py",
     "watcher.py",
 )  # the files of haop/agent/ in the image
+# A container of an older image gets the new patroni.yml, too, and must still be promoted.
+_PRE_PROMOTE = "sh -c '[ ! -x /opt/haop/pre_promote.py ] || exec /opt/haop/pre_promote.py'"
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {
@@ -308,6 +311,7 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
         "bin_name": {"initdb": str(_FILES / "initdb.sh")},
         "custom_conf": str(_FILES / "postgresql.conf"),
         "pgpass": "/tmp/pgpass",  # noqa: S108 - in the container, which has one user
+        **({"pre_promote": _PRE_PROMOTE} if spec.hosts.fast_failover else {}),
         "use_unix_socket": True,
         "use_unix_socket_repl": True,
         "basebackup": [{"checkpoint": "fast"}],
