@@ -6,6 +6,7 @@ its lease could promote itself again. It could acknowledge nothing, but its time
 primary's, and Patroni would never rewind it.
 """
 
+import logging
 import time
 from contextlib import suppress
 
@@ -14,6 +15,7 @@ import requests
 from haop.agent import etcd, start
 from haop.agent.votes import LEADER
 
+LOG = logging.getLogger("haop")
 _PAUSE_SECONDS = 0.5
 
 
@@ -32,6 +34,7 @@ def await_leader_key(keys: etcd.Keys, node: str) -> None:
             return
     except requests.RequestException:
         return
+    LOG.warning("etcd does not show this node as the leader: its promotion is held back")
     while True:
         time.sleep(_PAUSE_SECONDS)
         with suppress(requests.RequestException):

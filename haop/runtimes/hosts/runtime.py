@@ -132,21 +132,22 @@ class HostsRuntime(Runtime):
 
         def make(stack: HostStack, report: Callable[[str], None]) -> None:
             own = placed.get(stack.host.name, {})
-            # A sidecar leaves its former host only for a caller that creates it on the new one.
-            sidecars = {name: name in own for name in self._spec.sidecars if name in services}
-            optional = {**self._hosts.on(stack.host.name), **sidecars}
+            optional = self._hosts.on(stack.host.name)
             del optional[f"{VOTER}{stack.host.name}"]  # etcd must expel its member first
             for name in (name for name, wanted in optional.items() if not wanted):
                 self._remove(stack, name)
             outdated.extend(stack.create(own, report))
             for image in {own[name].image for name in self._nodes_of(stack) if name in own}:  # it may be new
                 preflight.check_image(self._spec, stack.containers, image)
-            # Here, so that a build that fails on one host has stopped nothing on another.
+            # Here, so that a build that fails on one host has stopped no sidecar on another.
             if watchers := [each for each in own.values() if is_old_watcher(each.name) and not stack.has_files(each)]:
                 stack.compose.build(watchers, stack.containers.has_image, report)
 
         def provide(stack: HostStack, report: Callable[[str], None]) -> None:
             own = placed.get(stack.host.name, {})
+            for name in (self._spec.sidecars.keys() & services.keys()) - own.keys():
+                if self._spec.host_of(name) not in unreachable:  # it leaves its former host once the new one has it
+                    self._remove(stack, name)
             for name, service in own.items():
                 changed = stack.provide(service) and (service.script or name.startswith(WATCHER))
                 if changed and not service.reloads and self.state(name).state is State.RUNNING:
