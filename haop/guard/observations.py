@@ -18,6 +18,8 @@ _OUTLIVES_SECONDS = 0.5  # a session may outlive its postmaster by a moment, and
 _LATE_SECONDS = 1.0  # an exit reported this soon after the guard resumed watching may be an old one
 _FRESH_SECONDS = 1.5  # the maximum time between a primary's and a standby's report of the same stream
 _CRASHED = {NoAnswer.LOST, NoAnswer.STARTING}
+# A node that outlives its promotion by this long was repaired. Nodes that die of it would take turns without a backoff.
+_SERVED_SECONDS = 1.0
 _MAX_ENTRIES = 16
 
 
@@ -132,6 +134,7 @@ class Node:
     timeline: int = 0
     answered: float = -math.inf
     returned: float = -math.inf  # its first answer after it had exited
+    promoted: float = -math.inf  # by this guard
     alive_at: float = -math.inf  # it answered, or refused with an error that only a live server sends
     received: float = -math.inf  # standby: its WAL receiver was connected
     receivers: frozenset[str] = frozenset()  # primary: in its last answer
@@ -314,6 +317,7 @@ def _apply_failover(view: View, observation: FailedOver) -> View:
         role=Role.PRIMARY,
         timeline=newest,
         answered=observation.at,
+        promoted=observation.at,
         alive_at=observation.at,
         misses=(),
         refusals=(),
@@ -367,7 +371,10 @@ def _apply_answer(node: Node, answer: Answer) -> Node:
     healthy_at = answer.at if answer.role is Role.PRIMARY else node.streamed
     # A server that answers again after a silence may accept clients again: earlier refusals no longer count.
     refused = () if node.exit or node.misses else node.refusals
-    settled = node.attempts and healthy_at - node.attempts[-1] > scaled(SETTLED_SECONDS)
+    settled = node.attempts and (
+        healthy_at - node.attempts[-1] > scaled(SETTLED_SECONDS)
+        or node.attempts[-1] < node.promoted < healthy_at - _SERVED_SECONDS
+    )
     return replace(
         node,
         role=answer.role,

@@ -162,6 +162,24 @@ def test_drill_kills_do_not_count_as_a_crash_loop() -> None:
     assert not after.nodes["db1"].attempts, "the next failure is answered at once"
 
 
+@pytest.mark.parametrize(("served", "expected"), [(1.5, Repair), (0.5, type(None))])
+def test_earlier_repairs_delay_a_rejoin_only_if_the_node_died_of_its_promotion(served, expected) -> None:
+    """Each node is repaired once per failover, so a quick series of them must not look like a node that flaps."""
+    repairs = (RepairStarted("db1", at) for at in (90.0, 95.0, 99.0))
+    died = 100.0 + served + 0.1
+    seen = view(
+        *repairs,
+        FailedOver(100.0, "db1"),
+        primary("db1", 100.0 + served),
+        Exit("db1", died, "killed"),
+        FailedOver(died + 0.2, "db2"),
+        primary("db2", died + 0.3, receivers="", timeline=2),
+        CleanupDone("db2", 2),
+        stopped("db1", died + 0.3, has_primary_data=True, fenced=True),
+    )
+    assert type(decide(seen, died + 0.4)) is expected
+
+
 def test_fence_is_enforced_while_the_guard_is_paused() -> None:
     by_hand = view(replace(FENCED, intruder="process 4711")).with_pause("paused indefinitely", 100.3)
     assert decide(by_hand, 100.3) == KillIntruder("db1", "fenced, but process 4711 serves its data")
