@@ -69,7 +69,7 @@ TABLES = {
     ),
     "series": Table(
         "50 kills of one cluster",
-        dict(list(SIDES.items())[:3]),
+        dict(list(SIDES.items())[:2]),
         {
             "redundancy": ("a standby streams again: median of the first five; of the last five", "{:.1f} s; {:.1f} s"),
             "wal": ("the larger `pg_wal`: after the 5th; after the 50th", "{:,.0f} MiB; {:,.0f} MiB"),

@@ -10,7 +10,7 @@ from haop.postgres.connection import connected
 from tests import support
 
 KILLS, AT_EACH_END = 50, 5
-SIDES = ("local", "compose", "repmgr")
+SIDES = ("local", "compose")
 
 
 def main() -> None:
