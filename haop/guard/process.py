@@ -329,7 +329,13 @@ def _digest(project: Project) -> str:
 
 
 def _version_tuple(version: str) -> tuple[int, ...]:
-    return tuple(map(int, re.findall(r"\d+", version)[:3]))
+    """A development version comes before its release.
+
+    >>> _version_tuple("0.2.0") < _version_tuple("0.3.0.dev0") < _version_tuple("0.3.0.dev1") < _version_tuple("0.3.0")
+    True
+    """
+    numbers = [*map(int, re.findall(r"\d+", version))]
+    return (*numbers[:3], "dev" not in version, *numbers[3:])
 
 
 def _modified() -> int:

@@ -18,6 +18,7 @@ from tests.conftest import REQUIRED, require_compose
 from tests.releases.versions import (
     CURRENT,
     FIRST,
+    LATER,
     RELEASES,
     SECOND,
     Version,
@@ -85,6 +86,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         (ledger,) = CURRENT.json(project, "check", "--contents")["tables"]
         assert {node: read["rows"] for node, read in ledger["nodes"].items()} == {"db1": 20, "db2": 20}
         own = [event for event in events(CURRENT, project) if event["actor"] != "patroni"]
+        trail = [event for event in trail if event["actor"] != "patroni"]
         assert without_new_keys(own[: len(trail)], trail) == trail
         assert without_new_keys(CURRENT.json(project, "drill", "history"), history) == history
         assert without_new_keys(CURRENT.json(project, "drill", "show", report["id"]), report) == report
@@ -116,9 +118,10 @@ def test_a_running_cluster_is_operated_and_restored(commit, runtime):
     operate_and_restore(commit, runtime)
 
 
-def test_a_running_cluster_over_hosts_is_operated_and_restored():
+@pytest.mark.parametrize("commit", LATER)
+def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
     require_compose()
-    operate_and_restore(SECOND, "hosts")
+    operate_and_restore(commit, "hosts")
 
 
 @pytest.mark.parametrize("commit", RELEASES)
@@ -136,13 +139,14 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
-def test_cluster_is_restored_from_the_offsite_store_alone(runtime):
+@pytest.mark.parametrize("commit", LATER)
+def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
     host = "127.0.0.1"
     if runtime == "compose":
         host = next(each.address for each in psutil.net_if_addrs()["docker0"] if each.family is socket.AF_INET)
     elif not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
-    with Store(host).running() as store, released(SECOND) as old, project_of(old, runtime) as project:
+    with Store(host).running() as store, released(commit) as old, project_of(old, runtime) as project:
         repository = project.with_name("backups")
         start(old, project)
         write(old, project, 1, 10)

@@ -26,7 +26,7 @@ def test_the_golden_files_have_every_name_of_a_release(commit, folder):
     """Deleting a line of a golden file is no way around the other test."""
     with released(commit) as release:
         found = release.script("names.py", cwd=folder)
-        assert release.run(folder, "--version").out == "haop 0.1.0\n" != f"haop {__version__}\n"
+        assert release.run(folder, "--version").out == f"haop {RELEASES[commit]}\n" != f"haop {__version__}\n"
     assert all(found[kind] for kind in golden.KINDS)
     assert not [f"{kind}: {name}" for kind in found for name in sorted({*found[kind]} - golden.read(kind))]
 

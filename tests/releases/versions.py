@@ -21,7 +21,9 @@ from tests.conftest import REQUIRED
 from tests.findings import backup_disk
 
 CHECKOUT = Path(__file__).parents[2]
-FIRST, SECOND = RELEASES = ("db2ddb4", "53670ee")
+RELEASES = {"db2ddb4": "0.1.0", "53670ee": "0.1.0", "4fa7e4e": "0.2.0"}
+FIRST, SECOND, *_ = RELEASES
+LATER = [commit for commit in RELEASES if commit != FIRST]  # these have backups, and clusters over hosts
 
 
 @dataclass(frozen=True)
