@@ -14,7 +14,7 @@ from haop.logical import findings
 from haop.logical.watcher import keeper_settings
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
-from haop.postgres.connection import connected
+from haop.postgres.connection import connected, query
 from haop.project import Project
 from haop.project.audit import record
 from haop.system.progress import Progress
@@ -66,6 +66,9 @@ class LogicalFeature(Feature):
                 )
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        if cluster.project.spec.logical and (primary := cluster.engine.observe().primary):
+            with connected(primary.endpoint, cluster.accounts.admin) as connection:
+                connection.execute(query("logical/consumer_timeout"))
         _keep_once(cluster)
 
     def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:

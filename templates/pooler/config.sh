@@ -59,11 +59,10 @@ server_login_retry = 0.1
 # A stopped container has no name, and may get another address.
 dns_nxdomain_ttl = 0
 dns_max_ttl = 1
-# Detect a server that disappears from the network without closing its connections.
+# Detect a server that disappears from the network without closing its connections. See also watch_connections.
 tcp_keepidle = 5
 tcp_keepintvl = 2
 tcp_keepcnt = 3
-tcp_user_timeout = 10000
 query_wait_timeout = 60
 # Never search_path, nor options, which may contain it: a client would use the wrong schema. And search_path is not in
 # track_extra_parameters: before 1.25.1 that lets a client run SQL without a password (CVE-2025-12819). 1.26 tracks it by itself.

@@ -19,10 +19,11 @@ serve() {
     apply_settings
     now=$applied
     start
-    parts=
+    watch_connections &
+    parts=$!
     if version_is_before 1.21; then
         copy_verifiers &
-        parts=$!
+        parts="$parts $!"
     fi
     ports=$HAOP_PORTS
     for host in $HAOP_HOSTS; do

@@ -88,6 +88,7 @@ def pooled(
     runtime: str,
     *,
     guard: bool = False,
+    endpoint: bool = False,
     parameters: Mapping[str, str] | None = None,
     postgres: int | None = None,
     stand_in: str | None = None,
@@ -95,7 +96,7 @@ def pooled(
     """A running cluster with a pooler that answers, and a table `pooled`; `stand_in` is a folder of tests/images."""
     with support.folder() as folder:
         made = support.make_project(
-            folder / "shop", runtime=runtime, guard=guard, parameters=parameters, postgres=postgres
+            folder / "shop", runtime=runtime, guard=guard, endpoint=endpoint, parameters=parameters, postgres=postgres
         )
         if stand_in:
             stacks.with_image(made, stacks.build_test_image(stand_in))
