@@ -19,12 +19,12 @@ FROM $BASE
 USER 0
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
-    && install -d -m 755 /etc/haop
+    && install -d -m 755 /etc/haop /opt/haop
 COPY --from=made /opt/patroni /opt/patroni
-COPY agent/__init__.py agent/etcd.py agent/fast_failover.py agent/fault.py agent/fence.py agent/pre_promote.py \
-    agent/reporter.py agent/rewind.py agent/slots.py agent/start.py agent/votes.py agent/watcher.py /opt/haop/haop/agent/
+# haop's code is not in the image: `haop up` writes it into the volume at /etc/haop.
 # The launchers have the same paths in the image of every release.
-RUN launcher() { printf '#!/opt/patroni/bin/python\nfrom haop.agent.%s import main\nraise SystemExit(main())\n' "$1"; } \
+RUN launcher() { printf '%s\n' '#!/opt/patroni/bin/python' 'import sys' 'sys.path.insert(0, "/etc/haop/haop.zip")' \
+        "from haop.agent.$1 import main" 'raise SystemExit(main())'; } \
     && launcher fault >/opt/haop/fault.py \
     && launcher pre_promote >/opt/haop/pre_promote.py \
     && launcher rewind >/opt/haop/rewind.py \

@@ -1,6 +1,6 @@
-# The demo application. haop copies its Django package beside it (haop/), so that both have the same version.
+# The demo application. It gets haop's code, with the Django kit, as a file of the stack.
 FROM python:3.13-slim
-ENV PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+ENV PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=/dev/shm/code
 WORKDIR /app
 COPY requirements.txt ./
 RUN pip install --no-cache-dir --requirement requirements.txt
@@ -8,4 +8,5 @@ COPY . ./
 USER 1000
 EXPOSE 8000
 HEALTHCHECK --interval=5s --timeout=3s --start-period=60s CMD ["python", "alive.py"]
+ENTRYPOINT ["sh", "-c", "python -m zipfile --extract /run/secrets/haop.zip $PYTHONPATH && exec \"$@\"", "sh"]
 CMD ["sh", "start.sh"]

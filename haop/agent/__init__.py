@@ -13,9 +13,9 @@ In the Patroni image (compose/patroni/Dockerfile):
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
-The image contains no other part of haop: this package imports none, and haop imports only `slots`, which the guard
-runs, too. The image gets only the modules that it runs: a change to them replaces its containers at `haop up`.
+The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
+programs import no other part of haop; and haop imports only `slots`, which the guard runs, too.
 
-Until then haop also works with the containers of an older release. So these stay compatible: the paths of the launchers
-in /opt/haop, and the keys of watch.json and of `fault.Fault`.
+Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:
+the paths of the launchers in /opt/haop, and the keys of watch.json and of `fault.Fault`.
 """

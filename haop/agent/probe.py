@@ -1,6 +1,6 @@
 """Probes a node's container for `haop doctor`: round trips to the other hosts, installed packages, and the watchdog.
 
-This file is in no image. haop passes its text to `python -c` in the container, so it imports only the standard library.
+haop passes this text to `python -c`, which works in the container of any release. It imports only the standard library.
 The argument is JSON: the host and port of each service, by name.
 """
 

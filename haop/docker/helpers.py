@@ -19,7 +19,14 @@ _SHM_BYTES = 2**28  # /dev/shm, for PostgreSQL
 
 
 def run(
-    containers: Containers, name: str, image: str, argv: Sequence[str], *, socket: str, capabilities: Sequence[str]
+    containers: Containers,
+    name: str,
+    image: str,
+    argv: Sequence[str],
+    *,
+    socket: str,
+    folders: Mapping[str, str],
+    capabilities: Sequence[str],
 ) -> None:
     """Start a helper as root in the host's network, with Docker's socket, and wait for its first line of output.
 
@@ -29,6 +36,7 @@ def run(
         image: an image that the host has.
         argv: the program; it removes its container when it has done its work.
         socket: the path of Docker's socket on the host.
+        folders: read-only mounts, from source to target.
         capabilities: the Linux capabilities to grant; all others are dropped.
 
     Raises:
@@ -47,7 +55,7 @@ def run(
             network_mode="host",
             cap_drop=["ALL"],
             cap_add=[*capabilities],
-            binds=[f"{socket}:{SOCKET}"],
+            binds=[f"{socket}:{SOCKET}", *(f"{source}:{target}:ro" for source, target in folders.items())],
             restart_policy={"Name": "unless-stopped"},
         )
         container_id = client.create_container(
@@ -212,3 +220,19 @@ def is_writable(containers: Containers, image: str, device: str, target: str) ->
             return not client.wait(container["Id"])["StatusCode"]
         finally:
             client.remove_container(container["Id"], force=True, v=True)
+
+
+def create_folder(containers: Containers, image: str, path: str) -> None:
+    """Create a folder on Docker's machine unless it exists: Docker does that for the source of a mount."""
+    for _ in run_isolated(
+        containers,
+        image,
+        ["true"],
+        lambda _line: None,
+        environment={},
+        folders={path: "/folder"},
+        volumes_from=None,
+        capabilities=(),
+        purpose="mkdir",
+    ):
+        pass

@@ -53,6 +53,7 @@ class Service:
     environment: Mapping[str, str] = field(default_factory=dict)  # never a secret
     # Path to content; mounted as files that only the service can read.
     secrets: Mapping[PurePosixPath, str] = field(default_factory=dict, repr=False)
+    runs_haop: bool = False  # it gets haop's code beside its secrets: see `haop.system.package`
     files: Mapping[str, Path] = field(default_factory=dict)  # copied into the stack
     address: str = "127.0.0.1"  # of this machine, on which its port is published
     port: int  # on this machine

@@ -3,8 +3,7 @@
 import json
 import os
 from dataclasses import dataclass
-from functools import cache
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
 from haop.model.authentication import EXPORTER, derived_password
@@ -27,7 +26,6 @@ _USER = "9090"  # that of compose/monitoring/Dockerfile
 # What `haop status` needs of `.env` and `.haop/tls`. The container gets no other password, nor the authority's key.
 _KEYS = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER", "POSTGRES_PASSWORD", "DATABASE_PASSWORD")
 CLIENT_FILES = ("ca.crt", "haop.crt", "haop.key")
-_UNUSED_PACKAGES = {"adoption", "agent", "cli", "compose", "connect", "django", "doctor", "templates"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,11 +78,12 @@ class Notify(Sidecar):
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in self._private_files(context).items()},
             volume=Volume(target="/data"),
+            runs_haop=True,
             reaps=True,
         )
 
     def _private_files(self, context: SidecarContext) -> dict[str, str]:
-        files = {"addresses": context.secrets.get(NOTIFY_URLS, ""), "haop.json": _source_code()}
+        files = {"addresses": context.secrets.get(NOTIFY_URLS, "")}
         if self.exporter:
             password = derived_password(context.secrets["POSTGRES_PASSWORD"], EXPORTER)
             files |= {"exporter": password, "ca.crt": context.authority}
@@ -130,16 +129,3 @@ SIDECARS = (Monitoring, Notify)
 def service_name(spec: ClusterSpec) -> str | None:
     """The container that sends the notifications; None if there is none."""
     return next((name for name, sidecar in spec.sidecars.items() if isinstance(sidecar, Notify)), None)
-
-
-@cache
-def _source_code() -> str:
-    """The files of haop by their paths, as JSON.
-
-    They are not in the image: then `stack/`, which users commit, would need a copy, and each upgrade a new build.
-    """
-    package = Path(__file__).parents[1]
-    folders = (path for path in package.iterdir() if path.is_dir() and path.name not in _UNUSED_PACKAGES)
-    paths = [*package.glob("*.py"), *(path for folder in folders for path in folder.rglob("*"))]
-    sources = sorted(path for path in paths if path.suffix in {".py", ".sql"})
-    return json.dumps({str(path.relative_to(package.parent)): path.read_text(encoding="utf-8") for path in sources})

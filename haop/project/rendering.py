@@ -18,16 +18,18 @@ from haop.model.service import Endpoint, Kind, Service
 from haop.model.settings import quorum
 from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
+from haop.system import package
 from haop.system.files import shipped
 
-_LOCALE_BUILTIN = "--locale-provider=builtin --builtin-locale=C.UTF-8 --locale=C"
-_LOCALE_OLDER = "--locale=C.UTF-8"
+# Also with the builtin provider, text search and pg_trgm ask LC_CTYPE what a letter is; "C" knows only ASCII.
+_LOCALE = "--locale=C.UTF-8"
+_BUILTIN_PROVIDER = "--locale-provider=builtin --builtin-locale=C.UTF-8"
 _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 
 def locale(postgres: int) -> str:
     """The options of initdb for texts that sort the same on every machine."""
-    return _LOCALE_BUILTIN if VERSIONS[postgres].builtin_locale else _LOCALE_OLDER
+    return f"{_BUILTIN_PROVIDER} {_LOCALE}" if VERSIONS[postgres].builtin_locale else _LOCALE
 
 
 def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
@@ -94,6 +96,7 @@ def compose(
         "compose": spec.compose,
         "shared_environment": {name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
         "node": nodes[0],
+        "package": package.ARCHIVE,
         "services": [service for service in services.values() if not service.is_guest],
         "guest": next((service for service in services.values() if service.is_guest), None),
         "places": endpoints,

@@ -129,6 +129,7 @@ class Web(Sidecar):
             # The application's own variables override haop's.
             environment={**environment, **self.environment},
             secrets=files,
+            runs_haop=not (self.image or self.build),
             files={} if self.image or self.build else _demo(),
         )
 
@@ -143,11 +144,8 @@ def demo_folder() -> Path:
 
 
 def _demo() -> dict[str, Path]:
-    """The files for the demo's image: the application, and the parts of haop that it needs."""
-    package, application = Path(__file__).parents[1], demo_folder()
-    files = {f"web/{path.relative_to(application)}": path for path in application.rglob("*")}
-    needed = (package / "__init__.py", *(package / "model").rglob("*.py"), *(package / "django").rglob("*"))
-    files |= {f"web/haop/{path.relative_to(package)}": path for path in needed}
+    """The files for the demo's image."""
+    files = {f"web/{path.relative_to(demo_folder())}": path for path in demo_folder().rglob("*")}
     return {name: path for name, path in sorted(files.items()) if path.is_file() and path.suffix != ".pyc"}
 
 

@@ -49,6 +49,16 @@ def test_every_metric_has_a_series(shop: Cluster) -> None:
     assert missing() == set()
 
 
+def test_stopped_backup_service_is_notified(shop: Cluster, receiver: Receiver) -> None:
+    """Only the checks of `haop status` find it, which the container runs with haop's code."""
+    shop.runtime.stop("backup")
+    try:
+        wait_until(lambda: "backup is stopped" in str(receiver.titles()), deadline=180, waiting_for="the message")
+    finally:
+        shop.runtime.start(shop.services()["backup"])
+    assert not [line for line in shop.runtime.logs(["monitoring"]) if "Traceback" in line.message]
+
+
 def test_standby_not_streaming_alert_is_delivered_and_resolved(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     done = haop("-C", str(shop.project.root), "drill", "alert", "standby-not-streaming", "--yes", "--json")
     (test, result) = json.loads(done.out)["alerts"]

@@ -27,20 +27,6 @@ _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
-_AGENT = (
-    "__init__.py",
-    "etcd.py",
-    "fast_failover.py",
-    "fault.py",
-    "fence.py",
-    "pre_promote.py",
-    "reporter.py",
-    "rewind.py",
-    "slots.py",
-    "start.py",
-    "votes.py",
-    "watcher.py",
-)  # the files of haop/agent/ in the image
 # A container of an older image gets the new patroni.yml, too, and must still be promoted.
 _PRE_PROMOTE = "sh -c '[ ! -x /opt/haop/pre_promote.py ] || exec /opt/haop/pre_promote.py'"
 
@@ -142,6 +128,7 @@ def _node(
         name=node.name,
         kind=Kind.NODE,
         **_image(spec),
+        runs_haop=True,
         secrets={PurePosixPath(path): text for path, text in files.items()},
         port=node.port,
         listens_on=node.port,
@@ -184,7 +171,6 @@ def _programs(spec: ClusterSpec) -> str:
 def _image(spec: ClusterSpec) -> dict[str, Any]:
     """The build inputs of the Patroni image, and a tag that changes with them."""
     files = {f"patroni/{name}": shipped("compose") / "patroni" / name for name in ("Dockerfile", "requirements.txt")}
-    files |= {f"patroni/agent/{name}": shipped("agent") / name for name in _AGENT}
     inputs = "".join(file.read_text(encoding="utf-8") for file in files.values()) + node_image(spec)
     return {
         "image": f"haop-patroni:{spec.postgres}-{hashlib.sha256(inputs.encode()).hexdigest()[:12]}",
@@ -208,6 +194,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
     return Service(
         name=name,
         **_image(spec),
+        runs_haop=True,
         user="0",
         entrypoint=("/opt/patroni/bin/python", "/opt/haop/watch.py"),
         secrets={PurePosixPath(path): text for path, text in files.items()},

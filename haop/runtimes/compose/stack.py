@@ -17,6 +17,7 @@ from haop.project import ENV, Project
 from haop.runtimes.base import Step
 from haop.runtimes.compose import logs, preflight
 from haop.runtimes.compose.fence import ContainerFence
+from haop.system import package
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -206,10 +207,13 @@ def write_secrets(folder: Path, services: Mapping[str, Service]) -> None:
         home = folder / service.name
         for directory in (folder, home):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for name, text in service.secrets.items():
+        files = {str(name): text.encode() for name, text in service.secrets.items()}
+        if service.runs_haop:
+            files[package.ARCHIVE] = package.archive()
+        for name, content in files.items():
             path = home / name
-            if not path.exists() or path.read_text(encoding="utf-8") != text:
+            if not path.exists() or path.read_bytes() != content:
                 path.touch(mode=0o600)
                 path.chmod(0o600)  # with mode 0444 only root could write to it
-                path.write_text(text, encoding="utf-8")
+                path.write_bytes(content)
             path.chmod(0o444)

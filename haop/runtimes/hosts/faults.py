@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from haop.errors import HaopError, Refused
 from haop.runtimes.hosts import ssh
-from haop.runtimes.hosts.stack import HostStack, on_each
+from haop.runtimes.hosts.stack import FILES, HostStack, on_each
 
 FAULT = "drill"  # the name of the helper among the services of its host
 SECONDS = 60  # until the host clears the fault without haop: longer than any election
@@ -28,7 +28,7 @@ def inject(
 
     Args:
         stack: the host.
-        node: a node of that host; its image has the helper program.
+        node: a node of that host; the helper runs its image, and its copy of haop's code.
         cut: hosts and networks to block, except for ssh.
         sends: whether outbound packets still pass.
         kill: services to kill; None: all.
@@ -58,6 +58,7 @@ def inject(
         found["Config"]["Image"],
         (*_PROGRAM, json.dumps(request)),
         socket=stack.host.socket,
+        folders={f"{stack.containers.project}_{node}-files": str(FILES)},
         capabilities=("NET_ADMIN",),
     )
 

@@ -20,6 +20,7 @@ from haop.model.service import Kind, Service
 from haop.project import ENV, Project
 from haop.runtimes.compose import preflight
 from haop.runtimes.hosts import ssh
+from haop.system import package
 from haop.system.clock import SYSTEM_CLOCK
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 FILES = PurePosixPath("/etc/haop")
 PATRONI = "patroni.yml"
-_DIGEST = "digest"
+_DIGEST, _PACKAGE_DIGEST = "digest", "package-digest"
 _SCRIPT_SUFFIXES = {".sh", ".conf"}  # in `stack/`: scripts, and what they read
 _ANSWER_SECONDS, _CONNECT_SECONDS, _REMEMBERED_SECONDS = 10, 1.0, 15.0
 
@@ -163,10 +164,18 @@ class HostStack:
         shared, secrets = self._files_of(service)
         if self._has_digest(service.name, secrets[_DIGEST]):
             return False
+        if service.runs_haop:
+            self._provide_package(service.name)
         owner = _owner(service.user)
         self.containers.files.put(service.name, FILES, packed(shared, owner, 0o444))
         self.containers.files.put(service.name, FILES, packed(secrets, owner))
         return True
+
+    def _provide_package(self, service: str) -> None:
+        """Root owns it: a drill's helper runs a node's copy as root, so the node must not be able to change it."""
+        if self.containers.files.read(service, FILES / _PACKAGE_DIGEST) != package.digest().encode():
+            files = packed({package.ARCHIVE: package.archive(), _PACKAGE_DIGEST: package.digest()}, 0, 0o444)
+            self.containers.files.put(service, FILES, files)
 
     def has_files(self, service: Service) -> bool:
         """Whether `provide` would change nothing."""
@@ -190,7 +199,8 @@ class HostStack:
             secrets[PATRONI] = admission.apply_to_patroni_config(
                 secrets[PATRONI], self.admitted(service.name), self._hosts
             )
-        digest = hashlib.sha256(repr(sorted({**secrets, **shared}.items())).encode()).hexdigest()
+        code = {package.ARCHIVE: package.digest()} if service.runs_haop else {}
+        digest = hashlib.sha256(repr(sorted({**secrets, **shared, **code}.items())).encode()).hexdigest()
         return shared, {**secrets, _DIGEST: digest}
 
     def amend(self, service: str, file: str, change: "Callable[[str], str]") -> None:
@@ -224,12 +234,12 @@ def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]
     return unreachable
 
 
-def packed(files: Mapping[str, str], owner: int, mode: int = 0o400) -> bytes:
+def packed(files: Mapping[str, str | bytes], owner: int, mode: int = 0o400) -> bytes:
     """A tar archive of files; by default only their owner can read them, and run those that are scripts."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, text in files.items():
-            entry, content = tarfile.TarInfo(name), text.encode()
+            entry, content = tarfile.TarInfo(name), text.encode() if isinstance(text, str) else text
             entry.size, entry.mode, entry.uid, entry.gid = len(content), mode, owner, owner
             entry.mode |= 0o100 if name.endswith(".sh") else 0
             entry.mtime = SYSTEM_CLOCK.now().timestamp()  # a server reloads a file whose mtime has changed

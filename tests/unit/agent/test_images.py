@@ -1,36 +1,48 @@
-"""The Patroni image gets the modules of haop/agent/ that it needs, and no other part of haop."""
+"""Containers get haop's whole package, and their images have the libraries that their programs import."""
 
+import io
+import json
 import re
 import subprocess
 import sys
+import sysconfig
+import zipfile
+from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
+from packaging.utils import canonicalize_name
 
 from haop import agent
-from haop.cluster import Cluster
-from haop.project import load
-from tests import support
+from haop.system import package
+
+ROOT = Path(__file__).parents[3]
+LAUNCHED = re.findall(r"launcher (\w+) >", (ROOT / "compose/patroni/Dockerfile").read_text())
+PROGRAMS = {
+    "patroni": f"from haop.agent import {', '.join(LAUNCHED)}",
+    "monitoring": "from haop.monitoring import container, hosts; from haop.cluster.feature import features; features()",
+}
 
 
-@pytest.fixture(scope="module")
-def stack():
-    with support.folder() as folder:
-        root = support.make_project(folder / "shop", runtime="hosts").project.root
-        with (root / "haop.toml").open("a") as config:
-            config.write("\n[monitoring]\n")
-        return Cluster.of(load(root)).stack()
+@pytest.mark.parametrize("image", PROGRAMS)
+def test_programs_load_from_the_archive_with_the_libraries_of_their_image(image, tmp_path):
+    zipfile.ZipFile(io.BytesIO(package.archive())).extractall(tmp_path)
+    pinned = set(re.findall(r"(?m)^([\w-]+)==", (ROOT / "compose" / image / "requirements.txt").read_text()))
+    pinned.add("typing-extensions")  # libraries need it only on a Python older than the images'
+    installed = packages_distributions()
+    absent = [
+        name for name in installed.keys() - {"haop"} if pinned.isdisjoint(map(canonicalize_name, installed[name]))
+    ]
+    assert "typer" in absent
+    script = f"import sys; sys.modules.update(dict.fromkeys({json.dumps(absent)})); {PROGRAMS[image]}"
+    path = {"PYTHONPATH": f"{tmp_path}:{sysconfig.get_path('purelib')}"}
+    subprocess.run((sys.executable, "-PS", "-c", script), env=path, check=True)
 
 
-def test_dockerfile_copies_the_rendered_modules_and_they_import_only_each_other(stack):
-    dockerfile = stack["patroni/Dockerfile"]
-    copied = re.findall(r" agent/(\w+)\.py", dockerfile)
-    rendered = {Path(name).stem: text for name, text in stack.items() if name.startswith("patroni/agent/")}
-    assert sorted(copied) == sorted(rendered)
-    for text in rendered.values():
-        for module, names in re.findall(r"(?m)^ *(?:from|import) (haop\S*)(?: import ([\w, ]*\w))?", text):
-            imported = [f"{module}.{name}" for name in names.split(", ")] if module == "haop.agent" else [module]
-            assert {*imported} <= {f"haop.agent.{name}" for name in copied}
+def test_archive_has_every_module_query_and_template():
+    names = set(zipfile.ZipFile(io.BytesIO(package.archive())).namelist())
+    wanted = {str(path.relative_to(ROOT)) for path in (ROOT / "haop").rglob("*.*") if path.suffix in {".py", ".sql"}}
+    assert wanted | {"haop/templates/node/node.sh.j2", "haop/django/templates/haop/unavailable.html"} <= names
 
 
 def test_probe_runs_as_text_with_the_standard_library_alone():
