@@ -110,13 +110,6 @@ def bare(root: Path, system: Installation) -> float:
     return seconds
 
 
-def locale(major: int) -> tuple[str, ...]:
-    """The locale options that haop's node script passes to initdb."""
-    if major >= 17:
-        return ("--locale-provider=builtin", "--builtin-locale=C.UTF-8", "--locale=C")
-    return ("--locale=C.UTF-8",)
-
-
 def run_program(system: Installation, user: RunAs, program: str, *arguments: Path | str) -> str:
     """Run a PostgreSQL program and return its output."""
     identity = {"user": user.uid, "group": user.gid, "extra_groups": []} if user.switches else {}

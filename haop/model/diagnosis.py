@@ -176,6 +176,7 @@ class ServerFacts:
     definers: tuple[str, ...] = ()  # SECURITY DEFINER functions of a superuser without a search_path
     closed: str | None = None  # why the application's database could not be examined
     collations: tuple[str, ...] = ()  # objects whose collation version has changed
+    ascii_ctype: tuple[str, ...] = ()  # databases whose LC_CTYPE classifies only ASCII
     slots: tuple[Slot, ...] = ()
     replay: str = "not paused"
     leftovers: tuple[str, ...] = ()  # folders that an interrupted clone left next to the data directory

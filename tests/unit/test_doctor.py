@@ -394,6 +394,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("password-differs", server("db1", verifiers={**VERIFIERS, "shop": "md500"}), E, None, "not stored as SCRAM"),
     ("database-missing", server("db1", databases={}), E, None, "no database shop"),
     ("database-missing", server("db1", databases={"shop": "me"}), W, None, "belongs to me"),
+    ("ctype-ascii", server("db1", ascii_ctype=("postgres", "shop")), Severity.INFO, None, "shop has LC_CTYPE C"),
     ("collation-changed", server("db2", collations=("database shop (1, now 2)",)), E, "db2", "(1, now 2)"),
     (
         "slot-unknown",

@@ -5,7 +5,7 @@ from functools import partial
 
 from haop.doctor.facts import Facts
 from haop.model.config.spec import slot_of
-from haop.model.diagnosis import Check, Group, HbaRule, Results, ServerFacts, checking, error, warning
+from haop.model.diagnosis import Check, Group, HbaRule, Results, ServerFacts, checking, error, info, warning
 from haop.model.finding import Gap
 from haop.model.server import Slot
 from haop.postgres import roles
@@ -143,6 +143,22 @@ def collation_changed(facts: Facts) -> Results:
             )
 
 
+@_check(
+    "ctype-ascii",
+    "text search knows the letters of every language",
+    why="With LC_CTYPE C, text search and pg_trgm cannot tell letters from punctuation outside of ASCII.",
+)
+def ctype_ascii(facts: Facts) -> Results:
+    """Databases in which searches miss words. The database postgres counts only if the application uses it."""
+    yield from facts.server_gaps
+    names = {name for server in facts.reachable_servers.values() for name in server.ascii_ctype}
+    for name in sorted(names - ({"postgres"} - {facts.spec.database})):
+        yield info(
+            f"the database {name} has LC_CTYPE C: text search and pg_trgm miss words with characters outside of ASCII",
+            hint="if you use them, copy it into a database with another LC_CTYPE: haop explain ctype-ascii",
+        )
+
+
 @_check("slot-unknown", "every inactive slot belongs to a standby", why=_SLOT)
 def slot_unknown(facts: Facts) -> Results:
     """Inactive slots that belong to no node."""
@@ -262,6 +278,7 @@ SERVERS: tuple[Check[Facts], ...] = (
     password_differs,
     database_missing,
     collation_changed,
+    ctype_ascii,
     slot_unknown,
     slot_unreserved,
     replay_paused,

@@ -24,6 +24,8 @@ SELECT
             AND pg_has_role(pg_roles.oid, granted.oid, 'MEMBER')) END AS privilege) AS role_privilege
         WHERE rolcanlogin AND privilege IS NOT NULL) AS privileges,
     (SELECT jsonb_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database) AS databases,
+    (SELECT coalesce(array_agg(datname::text ORDER BY datname), '{}') FROM pg_database
+        WHERE datctype IN ('C', 'POSIX') AND pg_encoding_to_char(encoding) <> 'SQL_ASCII' AND NOT datistemplate) AS ascii_ctype,
     (SELECT coalesce(array_agg(path ORDER BY path), '{}')
         FROM unnest(ARRAY['.clone', '.clone.hba']) AS suffix,
         LATERAL (SELECT current_setting('data_directory') || suffix AS path) AS sibling
