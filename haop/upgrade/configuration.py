@@ -1,6 +1,5 @@
 """The keys of `haop.toml` that choose the programs. An upgrade changes their values, and no other byte."""
 
-import json
 import os
 import re
 import stat
@@ -13,12 +12,11 @@ from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.project import CONFIG, Project
+from haop.project import CONFIG, Project, config_file
 from haop.system import state_file
 from haop.upgrade.record import Programs
 
 _OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+[\d.]*)?")
-_VALUE = r"""("[^"\n]*"|'[^'\n]*'|\d+)"""
 
 
 def current(spec: ClusterSpec) -> Programs:
@@ -64,7 +62,7 @@ def cluster_with(project: Project, programs: Programs) -> Cluster:
     Raises:
         Refused: `haop.toml` cannot be edited, or would not be valid.
     """
-    document = tomllib.loads(edited(_read(project), programs).removeprefix("\ufeff"))
+    document = tomllib.loads(edited(config_file.read(project), programs).removeprefix("\ufeff"))
     try:
         return Cluster.of(Project(project.root, ClusterSpec.from_toml(document, sidecar_kinds())))
     except SpecError as error:
@@ -73,7 +71,7 @@ def cluster_with(project: Project, programs: Programs) -> Cluster:
 
 def write(project: Project, programs: Programs) -> None:
     """Put these programs into `haop.toml`, atomically."""
-    path, text = (project.root / CONFIG).resolve(), _read(project)
+    path, text = (project.root / CONFIG).resolve(), config_file.read(project)
     if (changed := edited(text, programs)) != text:
         state_file.replace(path, changed.encode(), mode=stat.S_IMODE(path.stat().st_mode))
 
@@ -91,7 +89,7 @@ def edited(text: str, programs: Programs) -> str:
             continue
         if value is not None:
             expected.setdefault(table, {})[key] = value
-        text = _with_key(text, table, key, value)
+        text = config_file.with_key(text, table, key, value)
         try:
             is_right = tomllib.loads(text.removeprefix("\ufeff")) == expected
         except tomllib.TOMLDecodeError:
@@ -100,18 +98,3 @@ def edited(text: str, programs: Programs) -> str:
             hint = f"write it on a line of its own, below [{table}]"
             raise Refused(f"haop cannot change {table}.{key} in {CONFIG}", hint=hint)
     return text
-
-
-def _with_key(text: str, table: str, key: str, value: str | int | None) -> str:
-    newline, written = "\r\n" if "\r\n" in text else "\n", json.dumps(value, ensure_ascii=False)
-    if not (section := re.search(rf"(?ms)^\ufeff?[ \t]*\[{table}\][^\n]*\n(.*?)(?=^[ \t]*\[|\Z)", text)):
-        return f"{text}{newline}[{table}]{newline}{key} = {written}{newline}"
-    begin, end = section.span(1)
-    if not (line := re.search(rf"(?m)^[ \t]*{key}[ \t]*=[ \t]*{_VALUE}[^\n]*\n?", section[1])):
-        return f"{text[:begin]}{key} = {written}{newline}{text[begin:]}"
-    first, last = line.span(0 if value is None else 1)
-    return f"{text[:begin]}{section[1][:first]}{'' if value is None else written}{section[1][last:]}{text[end:]}"
-
-
-def _read(project: Project) -> str:
-    return (project.root / CONFIG).read_bytes().decode()

@@ -7,7 +7,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.model.config.spec import ClusterSpec
-from haop.operations import move
+from haop.move import configuration as moved
 from haop.operations.init import InitOptions
 from haop.project import load
 from haop.report import configuration
@@ -72,7 +72,7 @@ def test_dsn_refuses_what_is_not_declared(haop: Haop, folder: Path) -> None:
 
 def test_move_keeps_the_declarations_and_their_passwords(folder: Path) -> None:
     old = Cluster.of(load(project(folder, WIKI + REPORTS)))
-    files = move._files(old, folder / "new", InitOptions())
+    files, _ = moved.files(old.project, folder / "new", InitOptions())
     new = ClusterSpec.from_toml(tomllib.loads(files["haop.toml"]))
     assert (new.all_databases, new.roles) == (old.project.spec.all_databases, ("wiki", "re-ports"))
     assert PASSWORDS in files[".env"]

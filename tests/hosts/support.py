@@ -14,7 +14,7 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
-from haop.operations import move
+from haop.move import successor
 from haop.operations.init import InitOptions
 from haop.project import load
 from haop.system.programs import run
@@ -38,7 +38,7 @@ def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
         first_port=support.free_ports(2, 11000, 500),
         hosts=(f"h1=unix:///var/run/docker.sock,{address}",),
     )
-    config = move.successor(old, where, options).root / "haop.toml"
+    config = successor.create(old, where, options).project.root / "haop.toml"
     config.write_text(support.with_free_port_of_etcd(config.read_text()))
     cluster = Cluster.of(load(where))
     try:

@@ -242,10 +242,18 @@ def status(
     show(cluster, observe(cluster), as_json=as_json, strict=strict)
 
 
-def show(cluster: "Cluster", assessment: "Assessment", *, as_json: bool, strict: bool = False) -> None:
-    """Print an assessment; exit with the code of its health."""
+def show(
+    cluster: "Cluster",
+    assessment: "Assessment",
+    *,
+    as_json: bool,
+    strict: bool = False,
+    tolerated: "Sequence[str]" = (),
+) -> None:
+    """Print an assessment; exit with the code of its health, without the findings of the `tolerated` services."""
     from haop.cli.output import console
     from haop.cli.output import status as tables
+    from haop.model.finding import Severity
     from haop.model.health import Health
 
     spec = cluster.project.spec
@@ -254,17 +262,22 @@ def show(cluster: "Cluster", assessment: "Assessment", *, as_json: bool, strict:
     else:
         console.OUT.print(tables.status(spec, assessment))
     to_do = strict and any(finding.hint for finding in assessment.findings)
-    code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 3}.get(assessment.health, 4)
+    troubled = {finding.node for finding in assessment.findings if finding.severity is not Severity.INFO}
+    code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 0 if tolerated and troubled <= {*tolerated} else 3}.get(
+        assessment.health, 4
+    )
     if code:
         raise typer.Exit(code)
 
 
-def show_started(cluster: "Cluster", assessment: "Assessment", *, as_json: bool) -> None:
+def show_started(
+    cluster: "Cluster", assessment: "Assessment", *, as_json: bool, tolerated: "Sequence[str]" = ()
+) -> None:
     """Print the status of a cluster that was started, and how an application connects."""
     from haop.cli.output.console import OUT
     from haop.connect import dsn
 
-    show(cluster, assessment, as_json=as_json)
+    show(cluster, assessment, as_json=as_json, tolerated=tolerated)
     if not as_json:
         OUT.print("connect (the password is DATABASE_PASSWORD in .env):", style="dim")
         for target in dsn.offered(cluster):

@@ -13,9 +13,10 @@ from haop.cli.help import HabitGroup
 from haop.cli.options import YesOption, confirm, confirm_in_person, open_cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from haop.cluster import Cluster
+    from haop.move.successor import Successor
 
 export_app = typer.Typer(
     no_args_is_help=True,
@@ -48,6 +49,9 @@ def move(
     The new cluster begins as a copy. Then writes stop for some seconds: the old primary shuts down, and the new
     cluster is promoted with all of its data. The old one is kept. Applications need the new addresses.
 
+    The new project gets this one's configuration, with backups and alerts. Each difference is printed
+    before writes stop.
+
     \b
     Exit codes: 0 done, 1 failed (the message says what is running), 2 refused, 4 no primary.
 
@@ -57,6 +61,7 @@ def move(
           --host h3=ssh://ops@h3,10.0.0.3
       haop move --back
     """
+    from haop.cluster import Cluster
     from haop.errors import Refused
 
     if accept_loss and not back:
@@ -76,10 +81,10 @@ def move(
     if not sys.stdin.isatty():
         ask()  # before anything is copied
     if back:
-        _move(_counterpart(cluster), cluster, cluster, ask)
+        _move(_counterpart(cluster), cluster, cluster, ask, {})
     else:
-        other_cluster = _open_successor(cluster, to or Path(), nodes, host or ())
-        _move(cluster, other_cluster, cluster, ask)
+        successor = _open_successor(cluster, to or Path(), nodes, host or ())
+        _move(cluster, Cluster.of(successor.project), cluster, ask, successor.reasons)
 
 
 @export_app.callback()
@@ -107,13 +112,21 @@ def cnpg(
     typer.echo(export.cnpg(open_cluster(ctx), physical=physical), nl=False)
 
 
-def _move(old: "Cluster", new: "Cluster", locked: "Cluster", ask: "Callable[[], None]") -> None:
+def _move(
+    old: "Cluster", new: "Cluster", locked: "Cluster", ask: "Callable[[], None]", reasons: "Mapping[str, str]"
+) -> None:
     """Run the move; the command already holds the lock of the cluster `locked`."""
     from haop.cli.commands.cluster import show_started
     from haop.cli.output.console import ERR, Steps
-    from haop.operations import move as operation
-    from haop.project import locks
+    from haop.model.text import one_line
+    from haop.move import hand_over as operation
+    from haop.move import services
+    from haop.project import differences, locks
 
+    # With -q too: the question makes no sense without them.
+    typer.echo(f"{new.project.root} differs from {old.project.root}:", err=True)
+    for line in (*differences.between(old.project, new.project, reasons), *services.remarks(old, new)):
+        typer.echo(f"  {one_line(line)}", err=True)
     for slot in operation.uncopied_slots(old):
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
     if (hosts := new.project.spec.hosts) and hosts.allow == ():
@@ -121,37 +134,33 @@ def _move(old: "Cluster", new: "Cluster", locked: "Cluster", ask: "Callable[[], 
     elif hosts and hosts.allow:
         admits = f"{new.project.root} admits clients only from its hosts and {', '.join(hosts.allow)}"
         ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
-    other = new if locked is old else old
+    other, tolerated = (new, services.AUXILIARY) if locked is old else (old, ())
     try:
         with locks.held(other.project, "move"), other.engine.cluster_lock("move"):
-            show_started(new, operation.move(old, new, Steps(), ask), as_json=False)
+            show_started(new, operation.move(old, new, Steps(), ask), as_json=False, tolerated=tolerated)
     except KeyboardInterrupt:
         ERR.print(f"\n{operation.interruption_message(old, new)}", style="yellow", soft_wrap=True)
         raise
 
 
-def _open_successor(cluster: "Cluster", to: Path, nodes: int | None, hosts: "Sequence[str]") -> "Cluster":
-    """The new cluster; its project is created if it is missing."""
-    from haop.cluster import Cluster
+def _open_successor(cluster: "Cluster", to: Path, nodes: int | None, hosts: "Sequence[str]") -> "Successor":
+    """The new project, with its hosts prepared; it is created if it is missing."""
+    from haop.cli.output.console import Steps
     from haop.errors import Refused
-    from haop.operations import move as operation
+    from haop.move import successor
     from haop.operations.init import InitOptions
 
-    successor = Cluster.of(
-        operation.successor(cluster, to.resolve(), InitOptions(nodes=nodes or 3, hosts=tuple(hosts)))
-    )
-    if nodes and nodes != (count := len(successor.project.spec.nodes)):
-        raise Refused(
-            f"{successor.project.root} has {count} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml"
-        )
-    return successor
+    new = successor.create(cluster, to.resolve(), InitOptions(nodes=nodes or 3, hosts=tuple(hosts)))
+    if nodes and nodes != (count := len(new.project.spec.nodes)):
+        raise Refused(f"{new.project.root} has {count} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml")
+    return successor.prepare(cluster, new, Steps())
 
 
 def _abandon_successor(cluster: "Cluster", *, assume: bool) -> None:
     """Start this cluster again, without the writes of its successor."""
     from haop.cli.commands.cluster import show_started
     from haop.cli.output.console import Steps
-    from haop.operations import move as operation
+    from haop.move import hand_over as operation
     from haop.project import locks, moved
 
     departure = moved.departure(cluster.project)

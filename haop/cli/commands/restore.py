@@ -145,16 +145,20 @@ def copy(
     """
     from haop.backup import copy as operation
     from haop.cli.commands.cluster import show_started
-    from haop.cli.output.console import Steps
+    from haop.cli.output.console import ERR, Steps
     from haop.operations.init import InitOptions
     from haop.operations.up import up
-    from haop.project import guard_hold, locks
+    from haop.project import differences, guard_hold, locks
 
     request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
     bindir = str(pg_bindir.resolve()) if pg_bindir else None
     options = operation.Options(InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image)
     where = folder(ctx) / directory
-    cluster, recovery = operation.create(open_cluster(ctx), where, options, request, Steps(), offsite=offsite)
+    source = open_cluster(ctx)
+    cluster, recovery = operation.create(source, where, options, request, Steps(), offsite=offsite)
+    ERR.print(f"the copy differs from {source.project.root}:", soft_wrap=True)
+    for difference in differences.between(source.project, cluster.project, {}):
+        ERR.print(f"  {difference}", soft_wrap=True, markup=False)
     with locks.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
         assessment = up(cluster, Steps(), lambda _: True)
     restore_options.print_result(recovery, as_json=as_json)

@@ -70,7 +70,9 @@ def _start(nodes: PatroniNodes, progress: Progress) -> None:
     services = nodes.services()
     nodes.hosts.orphan_finder.record_hosts()
     nodes.runtime.create(services, progress.step)
-    converging = Converging(nodes, services, progress)
+    # The old cluster still has the backups, the alerts and their ports.
+    own = {name: service for name, service in services.items() if name not in nodes.spec.sidecars}
+    converging = Converging(nodes, own, progress)
     converging.start_etcd()
     if (source := moved.source(nodes.project)) and dynamic_configuration.read(nodes):
         dynamic_configuration.change(nodes, standby_of(source))

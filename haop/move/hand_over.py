@@ -4,11 +4,8 @@ The new cluster begins as a copy that keeps replicating. Writes stop only from t
 whose last WAL record the new one must have, until the new one is promoted. The old cluster is kept, and cannot start.
 """
 
-import ipaddress
-import re
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import replace
 from pathlib import Path
 
 from haop.cluster import Cluster
@@ -16,55 +13,18 @@ from haop.cluster.feature import stop_features
 from haop.engines import work
 from haop.engines.base import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.model.config.spec import ClusterSpec, slot_of
+from haop.model.config.spec import slot_of
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
-from haop.operations import declared, render, status, up
-from haop.operations.init import InitOptions, hosts_spec, name_from, specification, write_project
+from haop.move import services
+from haop.operations import render, status, up
 from haop.postgres import examine, replication
 from haop.postgres.connection import connected
-from haop.project import CONFIG, ENV, Project, guard_hold, intent, load, moved, rendering
+from haop.project import CONFIG, guard_hold, intent, moved
 from haop.project.audit import audited
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
-from haop.system import state_file
 from haop.system.progress import Progress
-
-_CLUSTER_ID_KEY = "CLUSTER_ID"
-_ASSIGNMENT = re.compile(r"\s*(?:export\s+)?(\w+)\s*=")
-_CA_FILES = ("ca.key", "ca.crt")
-
-
-def successor(old: Cluster, folder: Path, options: InitOptions) -> Project:
-    """The project of the new cluster; created if it is missing, with the passwords and the CA of the old one.
-
-    Applications keep their password, and trust the new servers.
-
-    Raises:
-        Refused: the folder cannot be used, or the old cluster has no TLS.
-    """
-    if folder == old.project.root:
-        raise Refused("that is this cluster", hint="name another folder")
-    if old.project.spec.guests:
-        hint = "first remove its database service from its Compose files, and [endpoint] from haop.toml"
-        raise Refused("the application uses the endpoint of this machine, which would lead nowhere", hint=hint)
-    if not old.runtime.tls:
-        raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
-    if (folder / CONFIG).exists():
-        project = load(folder)
-        _require_successor(project, old, options)
-    elif options.hosts:
-        declared.check(old)
-        _primary(old)
-        old.runtime.check_image()
-        project = write_project(folder, _files(old, folder, options))
-    else:
-        raise Refused("which hosts?", hint="name each: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1")
-    project.tls.mkdir(parents=True, exist_ok=True)
-    for name in _CA_FILES:
-        if not (project.tls / name).exists():
-            state_file.replace(project.tls / name, (old.project.tls / name).read_bytes(), mode=0o600)
-    return project
 
 
 def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None]) -> status.Assessment:
@@ -98,6 +58,7 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
             intent.clear(old.project)
             moved.set_departure(new.project, None)  # before promotion: both must never be marked as moved
             _engine(new).take_over(Lsn.parse(departure.last), progress)
+    services.stop(old)
     moved.set_departure(new.project, None)
     moved.set_arrival(new.project, None)
     return up.up(new, progress, lambda _plan: True, declarations=False)
@@ -135,6 +96,8 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
     if new:
         with suppress(HaopError) if assume_fenced else nullcontext():
             _engine(new).seal()
+        services.stop(new)
+        services.begin_offsite_line(new, old)
         moved.set_departure(new.project, moved.Departure(str(old.project.root), departure.primary, departure.last))
     if moved.arrival(old.project):  # it has followed its successor since, and has some of its writes
         _engine(old).take_over(Lsn.parse(departure.last), progress)
@@ -148,9 +111,8 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
 def uncopied_slots(old: Cluster) -> Sequence[str]:
     """The replication slots that haop did not create, which the new cluster will not have."""
     spec, observed = old.project.spec, old.engine.observe()
-    known = {node.slot for node in spec.nodes} | {
-        slot_of(name) for name in (spec.hosts.followers if spec.hosts else ())
-    }
+    known = {node.slot for node in spec.nodes} | {*map(slot_of, spec.hosts.followers)}
+    known |= {slot for sidecar in spec.sidecars.values() for slot in sidecar.slots}
     return [slot.name for slot in observed.primary.server.slots if slot.name not in known] if observed.primary else []
 
 
@@ -159,60 +121,6 @@ def interruption_message(old: Cluster, new: Cluster) -> str:
     writable = next((each.project.root for each in (old, new) if each.engine.observe().primary), None)
     state = f"the cluster in {writable} accepts writes" if writable else "writes are stopped"
     return f"{state}; to complete the move, repeat the same command"
-
-
-def _require_successor(project: Project, old: Cluster, options: InitOptions) -> None:
-    """Refuse a folder that has another cluster."""
-    same = project.spec.hosts and project.secrets().postgres_password == old.secrets.postgres_password
-    for name in _CA_FILES:
-        known = project.tls / name
-        same = same and (not known.exists() or known.read_bytes() == (old.project.tls / name).read_bytes())
-    if not same:
-        raise Refused(f"{project.root} has another cluster", hint="name a folder that does not exist yet")
-    if options.hosts and project.spec.hosts and hosts_spec(options).machines != project.spec.hosts.machines:
-        hint = "omit --host to use these; to start over, delete that folder: haop down --volumes there, then rm -r"
-        raise Refused(f"{project.root} has other hosts", hint=hint)
-
-
-def _files(old: Cluster, folder: Path, options: InitOptions) -> dict[str, str]:
-    """The files of the new project. Its nodes have the numbers after those of the old one."""
-    spec, names = old.project.spec, tuple(node.name for node in old.project.spec.nodes)
-    new_options = replace(options, postgres=spec.postgres, engine="patroni", durability=str(spec.durability))
-    new_spec = specification(folder, new_options, "hosts")
-    renamed = tuple(replace(node, name=f"db{len(names) + i}") for i, node in enumerate(new_spec.nodes, 1))
-    new_spec = replace(
-        new_spec,
-        name=options.name or name_from(folder),
-        database=spec.database,
-        owner=spec.owner,
-        extensions=spec.extensions,
-        databases=spec.databases,
-        roles=spec.roles,
-        nodes=renamed,
-        parameters=spec.parameters,
-        hosts=replace(new_spec.hosts, followers=names, allow=_client_networks(spec)),
-        sync_strict=spec.sync_strict,
-        compose=replace(new_spec.compose, image=spec.compose.image),  # its extensions, and how it sorts text
-    )
-    files = rendering.project(new_spec)
-    files[ENV] = _with_passwords_of((old.project.root / ENV).read_text(encoding="utf-8"), files[ENV])
-    return files
-
-
-def _client_networks(spec: ClusterSpec) -> tuple[str, ...]:
-    """The networks of clients that the old cluster names, unless that is every address."""
-    named = (*((spec.hosts and spec.hosts.allow) or ()), *(spec.endpoint.allow if spec.endpoint else ()))
-    return tuple(dict.fromkeys(network for network in named if ipaddress.ip_network(network).prefixlen))
-
-
-def _with_passwords_of(old: str, new: str) -> str:
-    """The text of a new `.env`, with the values of an old one; CLUSTER_ID keeps its new value."""
-    known = {found[1]: line for line in old.splitlines() if (found := _ASSIGNMENT.match(line))}
-    lines = (
-        known.get(key, line) if (key := line.partition("=")[0]) != _CLUSTER_ID_KEY else line
-        for line in new.splitlines()
-    )
-    return "\n".join(lines) + "\n"
 
 
 def _engine(cluster: Cluster) -> Replaceable:
@@ -227,7 +135,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
     if intent.read(old.project):
         # An earlier move was interrupted while it stopped the nodes.
         up.up(old, progress, lambda _plan: True, declarations=False)
-    primary = _primary(old)
+    primary = primary_of(old)
     endpoint = old.runtime.endpoint(primary)
     _check_target(new, endpoint)
     with runtime.reverse_tunnel(endpoint) as reachable:
@@ -236,13 +144,15 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         _admit(old, new, progress)
         with guard_hold.release(old.project, "move"):  # a copy may take hours
             new_engine.follow(progress)
+            services.begin_offsite_line(old, new)
             _require_same_collations(new)
             confirm()
-        if _primary(old) != primary:
+        if primary_of(old) != primary:
             raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
         with progress.step("checkpoint; the new cluster catches up"):
             new_engine.await_final_record(_checkpoint(old, primary))
         stop_features(old)
+        services.stop_alerts(old)
         guard_hold.pause(old.project, None, guard_hold.DOWN)
         intent.begin(old.project, "move", primary)
         try:
@@ -268,7 +178,7 @@ def _admit(old: Cluster, new: Cluster, progress: Progress) -> None:
         old.runtime.admit()
 
 
-def _primary(cluster: Cluster) -> str:
+def primary_of(cluster: Cluster) -> str:
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("the cluster to be moved has no primary", hint=f"haop -C {cluster.project.root} status")
     return primary.name

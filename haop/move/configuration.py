@@ -1,0 +1,139 @@
+"""The `haop.toml` and `.env` of the new cluster: those of the old one, except for the keys that are listed here."""
+
+import io
+import ipaddress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from dotenv.parser import parse_stream
+
+from haop.backup.config import Archive, Offsite
+from haop.errors import Refused
+from haop.model.config.drills import Objectives
+from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
+from haop.model.config.spec import ClusterSpec
+from haop.move.services import is_this_machine
+from haop.operations.init import InitOptions, check_config, specification
+from haop.project import CONFIG, ENV, Project, config_file, rendering
+
+_STAYS = "it stays with the old cluster"
+_SIZED = "chosen for the old machine"
+# The tables and keys that are not carried over, each with its reason unless that is obvious.
+_EXCLUDED = {
+    "cluster.name": "",
+    "cluster.runtime": "",
+    "cluster.engine": "",
+    "database.require_tls": "over several hosts every client needs TLS",
+    "guard": "Patroni fails over instead; for metrics, use [monitoring]",
+    "local": "the nodes run in containers",
+    "endpoint": "for one on each host, add the table to the new haop.toml",
+    "redis": _STAYS,
+    "web": _STAYS,
+    "postgres.sizing": f"{_SIZED}; set them under [postgres.parameters]",
+    "compose.cpus": _SIZED,
+    "compose.memory": _SIZED,
+    "compose.init_scripts": "they run only in a new database",
+    "backup.zero_loss": "under Patroni commits cannot wait for the archive",
+    "backup.host": "",
+    "notify.host": "",
+    "monitoring.host": "",
+    "etcd.hosts": "",
+    "etcd.port": "",
+    "patroni.allow": "",
+    "patroni.followers": "",
+    "patroni.proxy": "add [endpoint] to the new haop.toml",
+    "patroni.watchdog": "a device of the old hosts",
+}
+REASONS = {**_EXCLUDED, "objectives": "a failover between hosts takes longer"}
+_OPTIONAL = {"port", "fast_failover"}  # if they do not fit the new hosts, their table is carried over without them
+_LOWEST_PORT = 1024  # in a host's network, only root listens on lower ones
+
+
+def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, str], dict[str, str]]:
+    """The files of the new project; and the tables that would be invalid there, each with the reason.
+
+    Raises:
+        Refused: the hosts cannot run the nodes.
+    """
+    spec = _specification(old.spec, folder, options)
+    rendered, invalid = rendering.project(spec), {}
+    text = rendered[CONFIG]
+    check_config(text)
+    for table, values in _carried(old, spec).items():
+        for keys in (values, {key: value for key, value in values.items() if key not in _OPTIONAL}):
+            try:
+                check_config(changed := config_file.with_table(text, table, keys))
+            except Refused as error:
+                invalid[table] = error.message
+            else:
+                text = changed
+                break
+    if Archive.name in invalid:
+        text = config_file.without_table(text, Offsite.name)
+    return {**rendered, CONFIG: text, ENV: _environment(old, rendered[ENV])}, invalid
+
+
+def _specification(old: ClusterSpec, folder: Path, options: InitOptions) -> ClusterSpec:
+    """What the template of `haop init` writes. The nodes have the numbers after those of the old ones."""
+    names = tuple(node.name for node in old.nodes)
+    options = replace(options, postgres=old.postgres, engine="patroni", durability=str(old.durability))
+    new = specification(folder, options, "hosts")
+    return replace(
+        new,
+        database=old.database,
+        owner=old.owner,
+        databases=old.databases,
+        roles=old.roles,
+        nodes=tuple(replace(node, name=f"db{len(names) + i}") for i, node in enumerate(new.nodes, 1)),
+        parameters=old.parameters,
+        hosts=replace(new.hosts, followers=names, allow=_client_networks(old)),
+        sync_strict=old.sync_strict,
+    )
+
+
+def _client_networks(spec: ClusterSpec) -> tuple[str, ...]:
+    """The networks of clients that the old cluster names, unless that is every address."""
+    named = (*(spec.hosts.allow or ()), *(spec.endpoint.allow if spec.endpoint else ()))
+    return tuple(dict.fromkeys(network for network in named if ipaddress.ip_network(network).prefixlen))
+
+
+def _carried(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]:
+    """The tables to copy. `_specification` has the parameters of PostgreSQL already."""
+    tables = {
+        table: {key: value for key, value in values.items() if f"{table}.{key}" not in _EXCLUDED}
+        for table, values in config_file.tables(old).items()
+        if table.partition(".")[0] not in {"postgres", *_EXCLUDED}
+    }
+    for key in () if old.spec.hosts else ("write_recovery", "read_recovery"):
+        if getattr(old.spec.objectives, f"{key}_seconds") == getattr(Objectives(), f"{key}_seconds"):
+            tables.get("objectives", {}).pop(key, None)  # no failover between hosts meets the defaults of one machine
+    for sidecar in old.spec.sidecars.values():
+        if isinstance(sidecar, Archive):
+            tables[Archive.name] |= _repository(sidecar, old.spec, new)
+        elif sidecar.port < _LOWEST_PORT:
+            tables.get(sidecar.name, {}).pop("port", None)
+    return tables
+
+
+def _repository(archive: Archive, old: ClusterSpec, new: ClusterSpec) -> dict[str, str]:
+    """The same path; on this machine if that gets a node, so that the repository goes on."""
+    hosts = [new.hosts.host(new.host_of(node.name)) for node in new.nodes]
+    here = next(filter(is_this_machine, hosts), None)
+    if here and not old.deployment.in_containers:  # a container would take the files from the old servers' user
+        return {"repository": f"{archive.repository.rstrip('/')}-{new.name}", "host": here.name}
+    return {"repository": archive.repository, "host": (here or hosts[0]).name}
+
+
+def _environment(old: Project, new: str) -> str:
+    """The new `.env` with the old lines of haop's keys. An application's secrets stay here: each host gets the file."""
+    known = _assignments((old.root / ENV).read_text(encoding="utf-8-sig"))
+    known.pop("CLUSTER_ID", None)
+    lines = [known.get(line.partition("=")[0], line) for line in new.splitlines()]
+    lines += [known[key] for key in (*Offsite.keys, NOTIFY_URLS, HEARTBEAT) if key in known]
+    return "\n".join(lines) + "\n"
+
+
+def _assignments(text: str) -> dict[str, str]:
+    """As they are written; a private key has several lines."""
+    return {line.key: line.original.string.strip() for line in parse_stream(io.StringIO(text)) if line.key}

@@ -1,0 +1,118 @@
+"""Backups, the offsite copy, alerts and the pooler during a move: only the cluster that accepts writes runs them."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import nullcontext, suppress
+
+from haop.backup.config import Archive, Offsite
+from haop.backup.service import BackupService, started
+from haop.cluster import Cluster
+from haop.docker import compose, helpers
+from haop.errors import CommandFailed, HaopError, HostUnreachable
+from haop.model.config.deployment import HOSTS
+from haop.model.config.hosts import HostSpec
+from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
+from haop.model.config.spec import ClusterSpec
+from haop.model.service import Kind, Service, State
+from haop.monitoring.config import PROGRAM, Monitoring, Notify, service_name
+from haop.runtimes.hosts import ssh
+from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.system.progress import Progress
+
+# The application works without these, so their findings do not make a completed move look failed.
+AUXILIARY = (Archive.name, Offsite.name, Notify.name, Monitoring.name)
+
+
+def is_this_machine(host: HostSpec) -> bool:
+    return host.docker.startswith("unix://")
+
+
+def prepare(new: Cluster, progress: Progress) -> dict[str, str]:
+    """Get the sidecars' images, and create the folder of the backups. Returns the tables that failed, with the reasons.
+
+    Raises:
+        HaopError: no host answers, or the nodes' own image cannot be built.
+    """
+    sidecars, services, failed = new.project.spec.sidecars, new.services(), {}
+    if not sidecars:
+        return {}
+    # First: what keeps the nodes from running is no reason to give up a sidecar.
+    _provide(new, {name: each for name, each in services.items() if each.kind is Kind.NODE}, "the nodes", progress)
+    for table in dict.fromkeys(sidecar.name for sidecar in sidecars.values()):
+        own = {name: services[name] for name, sidecar in sidecars.items() if sidecar.name == table}
+        try:
+            _provide(new, own, f"[{table}]", progress)
+        except HostUnreachable:
+            raise
+        except HaopError as error:
+            failed[table] = (error.__cause__ if isinstance(error.__cause__, CommandFailed) else error).message
+    if Archive.name in failed and Offsite.name in sidecars:
+        failed[Offsite.name] = "it needs [backup]"
+    return failed
+
+
+def _provide(cluster: Cluster, services: Mapping[str, Service], purpose: str, progress: Progress) -> None:
+    runtime, spec = cluster.runtime, cluster.project.spec
+    assert isinstance(runtime, HostsRuntime)
+    with progress.step(f"prepare the hosts for {purpose}") as report:
+        runtime.build(services, lambda _title: nullcontext(report))
+        for name, service in services.items():
+            containers, image = runtime.containers(name), str(service.image)
+            if not containers.has_image(image):
+                compose.pull(image, ssh.engine(spec.hosts.host(spec.host_of(name))), report)
+            if service.volume and service.volume.source:
+                helpers.create_folder(containers, image, service.volume.source)
+
+
+def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
+    """What changes for backups and alerts although their keys stay the same."""
+    spec, secrets = new.project.spec, new.secrets.values
+    before, after = _repository(old.project.spec), _repository(spec)
+    if before and after and before != after:
+        yield f"[backup]: new backups go to {after}; the earlier ones stay in {before}"
+    if not spec.hosts:
+        return
+    if Offsite.name in spec.sidecars:
+        yield f"[offsite]: {spec.host_of(Offsite.name)} uploads, and must reach the store"
+    if notifier := service_name(spec):
+        yield f"[{notifier}]: {spec.host_of(notifier)} sends the messages; afterwards, try that: haop notify test"
+        if any(url.startswith(PROGRAM) for url in secrets.get(NOTIFY_URLS, "").split()):
+            yield f"{NOTIFY_URLS}: exec:// gets no messages, because their container lacks your program; replace it"
+    elif secrets.get(HEARTBEAT):
+        yield f"{HEARTBEAT}: no heartbeat is sent; over several hosts it needs [notify] or [monitoring]"
+
+
+def _repository(spec: ClusterSpec) -> str | None:
+    """The folder of the backups, and its machine."""
+    if not isinstance(archive := spec.sidecars.get(Archive.name), Archive):
+        return None
+    host = spec.hosts.host(spec.host_of(Archive.name)) if spec.hosts else None
+    machine = f"{host.name} ({host.address})" if host and not is_this_machine(host) else "this machine"
+    return f"{archive.repository} on {machine}"
+
+
+def begin_offsite_line(old: Cluster, new: Cluster) -> None:
+    """Let the new cluster upload to a new line of the store, so that a restore takes the old cluster's as ended."""
+    both_upload = all(Offsite.name in each.project.spec.sidecars for each in (old, new))
+    if both_upload and _repository(old.project.spec) != _repository(new.project.spec):
+        # Without the mark `haop status` reports a second writer, and a restore asks for the line.
+        with suppress(HaopError), started(new, Archive.name):
+            BackupService.of(new).run("restored")
+
+
+def stop_alerts(cluster: Cluster) -> None:
+    """The planned stop of its nodes is no outage."""
+    if name := service_name(cluster.project.spec):
+        _stop(cluster, name)
+
+
+def stop(cluster: Cluster) -> None:
+    """Free the repository, the store and the ports for the other cluster. Redis and the application keep running."""
+    for name, sidecar in reversed([*cluster.project.spec.sidecars.items()]):
+        if HOSTS.runtime in sidecar.runtimes:
+            _stop(cluster, name)
+
+
+def _stop(cluster: Cluster, name: str) -> None:
+    with suppress(HostUnreachable):
+        if cluster.runtime.state(name).state is State.RUNNING:
+            cluster.runtime.stop(name)

@@ -1,0 +1,93 @@
+"""The project of the cluster that replaces the old one."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import reduce
+from pathlib import Path
+
+from haop.cluster import Cluster
+from haop.errors import Refused
+from haop.move import configuration, services
+from haop.move.hand_over import primary_of
+from haop.operations import declared
+from haop.operations.init import InitOptions, hosts_spec, write_project
+from haop.project import CONFIG, Project, config_file, guard_hold, load, moved
+from haop.system import state_file
+from haop.system.progress import Progress
+
+_CA_FILES = ("ca.key", "ca.crt")
+
+
+@dataclass(frozen=True, slots=True)
+class Successor:
+    project: Project
+    existed: bool  # before this command: the operator may have edited it
+    reasons: Mapping[str, str]  # why a key or a table differs from the old cluster's
+
+
+def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
+    """The project of the new cluster; created if it is missing, with the old one's settings, passwords and CA.
+
+    Applications keep their password, and trust the new servers.
+
+    Raises:
+        Refused: the folder cannot be used, or the old cluster has no TLS.
+    """
+    if folder == old.project.root:
+        raise Refused("that is this cluster", hint="name another folder")
+    if old.project.spec.guests:
+        hint = "first remove its database service from its Compose files, and [endpoint] from haop.toml"
+        raise Refused("the application uses the endpoint of this machine, which would lead nowhere", hint=hint)
+    if not old.runtime.tls:
+        raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
+    if existed := (folder / CONFIG).exists():
+        project, invalid = load(folder), dict[str, str]()
+        _require_successor(project, old, options)
+    elif options.hosts:
+        declared.check(old)
+        primary_of(old)
+        old.runtime.check_image()
+        files, invalid = configuration.files(old.project, folder, options)
+        project = write_project(folder, files)
+    else:
+        raise Refused("which hosts?", hint="name each: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1")
+    project.tls.mkdir(parents=True, exist_ok=True)
+    for name in _CA_FILES:
+        if not (project.tls / name).exists():
+            state_file.replace(project.tls / name, (old.project.tls / name).read_bytes(), mode=0o600)
+    return Successor(project, existed, {**configuration.REASONS, **invalid})
+
+
+def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
+    """Prepare the hosts for the sidecars. One that cannot run there is turned off, and does not prevent the move.
+
+    Raises:
+        Refused: such a sidecar is in a `haop.toml` that the operator may have edited.
+    """
+    if moved.departure(old.project):  # writes have stopped already
+        return new
+    with guard_hold.release(old.project, "move"):  # builds take minutes
+        failed = services.prepare(Cluster.of(new.project), progress)
+    if not failed:
+        return new
+    path = new.project.root / CONFIG
+    if new.existed:
+        table, reason = next(iter(failed.items()))
+        hint = f"correct that, or remove [{table}] from {path}; then repeat the command"
+        raise Refused(f"[{table}] cannot run on the hosts: {reason}", hint=hint)
+    state_file.replace(path, reduce(config_file.without_table, failed, config_file.read(new.project)), mode=0o644)
+    reasons = {table: f"commented out, because it cannot run on the hosts: {why}" for table, why in failed.items()}
+    return replace(new, project=load(new.project.root), reasons={**new.reasons, **reasons})
+
+
+def _require_successor(project: Project, old: Cluster, options: InitOptions) -> None:
+    """Refuse a folder that has another cluster."""
+    same = project.spec.hosts and project.secrets().postgres_password == old.secrets.postgres_password
+    for name in _CA_FILES:
+        known = project.tls / name
+        same = same and (not known.exists() or known.read_bytes() == (old.project.tls / name).read_bytes())
+    if not same:
+        raise Refused(f"{project.root} has another cluster", hint="name a folder that does not exist yet")
+    if options.hosts and project.spec.hosts and hosts_spec(options).machines != project.spec.hosts.machines:
+        hint = "omit --host to use these; to start over, delete that folder: haop down --volumes there, then rm -r"
+        raise Refused(f"{project.root} has other hosts", hint=hint)

@@ -1,0 +1,83 @@
+"""How the `haop.toml` and `.env` of one project differ from those of another, for `haop move` and `haop copy`.
+
+The files themselves are compared, so no key can be dropped unnamed, and an operator's edits are included.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from haop.project import ENV, Project, config_file
+
+_PARAMETERS = "postgres.parameters"
+_PLAIN = re.compile(r'[\w ",./~\[\]-]*')  # no URL, which may have a password
+_DROPPED = "not carried over"
+
+
+def between(old: Project, new: Project, reasons: Mapping[str, str]) -> list[str]:
+    """A line for each difference, without secrets. `reasons` explain them, by key or by table."""
+    lines = []
+    for subject, change in (*_of_tables(_tables(old), _tables(new)), *_of_arrays(old, new)):
+        name = subject.strip("[]")
+        reason = reasons.get(name) or reasons.get(name.rpartition(".")[0])
+        lines.append(f"{subject}: {change}" + (f" ({reason})" if reason else ""))
+    return [*lines, *_of_secrets(old.secrets().values, new.secrets().values)]
+
+
+def _tables(project: Project) -> dict[str, Mapping[str, Any]]:
+    """A table without keys counts only if it turns something on. Redis runs even without its table."""
+    spec = project.spec
+    enabled = [sidecar.table or sidecar.name for sidecar in spec.sidecars.values()]
+    enabled += [name for name, is_on in (("notify", spec.notify), ("endpoint", spec.endpoint)) if is_on]
+    written = config_file.tables(project).items()
+    found = {name: keys for name, keys in written if keys and not name.startswith(_PARAMETERS)}
+    return {**found, **{name: {} for name in enabled if name not in found}, _PARAMETERS: spec.parameters}
+
+
+def _of_tables(old: Mapping[str, Mapping[str, Any]], new: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    for table, before in old.items():
+        if table not in new:
+            yield f"[{table}]", _DROPPED + (f": {', '.join(before)}" if before else "")
+            continue
+        for key in {**before, **new[table]}:
+            if before.get(key) != new[table].get(key):
+                yield f"{table}.{key}", _change(before.get(key), new[table].get(key), hidden=table == _PARAMETERS)
+    yield from ((f"[{table}]", "added") for table in new if table not in old)
+
+
+def _change(before: object, after: object, *, hidden: bool) -> str:
+    if after is None:
+        return _DROPPED
+    was, now = (json.dumps(value, ensure_ascii=False, default=str) for value in (before, after))
+    if hidden or not _PLAIN.fullmatch(was + now):
+        return "added" if before is None else "changed"
+    return f"set to {now}" if before is None else f"{was} becomes {now}"
+
+
+def _of_arrays(old: Project, new: Project) -> Iterator[tuple[str, str]]:
+    before, after = _arrays(old), _arrays(new)
+    for name in before:
+        if before[name] != after[name]:
+            instead = f" instead of {', '.join(before[name])}" if before[name] else ""
+            yield f"[[{name}]]", ", ".join(after[name]) + instead if after[name] else _DROPPED
+
+
+def _arrays(project: Project) -> dict[str, list[str]]:
+    spec = project.spec
+    return {
+        "hosts": [f"{host.name} at {host.address}" for host in spec.hosts.machines],
+        "nodes": [f"{node.name}:{node.port}" + (f" in {node.volume}" if node.volume else "") for node in spec.nodes],
+        "databases": [f"{each.name} ({', '.join((each.owner, *each.extensions))})" for each in spec.databases],
+        "roles": sorted(spec.roles),
+    }
+
+
+def _of_secrets(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
+    for change, keys in (
+        (_DROPPED, [key for key in old if key not in new]),
+        ("changed", [key for key in old if key in new and old[key] != new[key]]),
+        ("added", [key for key in new if key not in old]),
+    ):
+        if keys:
+            yield f"{ENV}: {change}: {', '.join(keys)}"
