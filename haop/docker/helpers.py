@@ -222,17 +222,21 @@ def is_writable(containers: Containers, image: str, device: str, target: str) ->
             client.remove_container(container["Id"], force=True, v=True)
 
 
-def create_folder(containers: Containers, image: str, path: str) -> None:
-    """Create a folder on Docker's machine unless it exists: Docker does that for the source of a mount."""
-    for _ in run_isolated(
+def ensure_folder(containers: Containers, image: str, path: str) -> set[str]:
+    """The names in a folder of Docker's machine. Docker creates a missing one, because it is the source of a mount."""
+    listing = run_isolated(
         containers,
         image,
-        ["true"],
+        ["ls", "-A", "/folder"],
         lambda _line: None,
         environment={},
         folders={path: "/folder"},
         volumes_from=None,
-        capabilities=(),
-        purpose="mkdir",
-    ):
-        pass
+        capabilities=("DAC_OVERRIDE",),
+        purpose="folder",
+        user="0",
+    )
+    try:
+        return set(b"".join(listing).decode(errors="replace").splitlines())
+    except HaopError as error:
+        raise type(error)(f"cannot create the folder {path}: {error.message}", hint=error.hint) from error

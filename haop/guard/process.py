@@ -335,7 +335,7 @@ def _version_tuple(version: str) -> tuple[int, ...]:
     True
     """
     numbers = [*map(int, re.findall(r"\d+", version))]
-    return (*numbers[:3], "dev" not in version, *numbers[3:])
+    return (*numbers[:3], "dev" not in version, *numbers[3:]) if numbers else ()
 
 
 def _modified() -> int:

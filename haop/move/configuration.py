@@ -30,7 +30,7 @@ _EXCLUDED = {
     "endpoint": "for one on each host, add the table to the new haop.toml",
     "redis": _STAYS,
     "web": _STAYS,
-    "postgres.sizing": f"{_SIZED}; set them under [postgres.parameters]",
+    "postgres.sizing": f"{_SIZED}; the hosts have the defaults, or those of [postgres.parameters]",
     "compose.cpus": _SIZED,
     "compose.memory": _SIZED,
     "compose.init_scripts": "they run only in a new database",
@@ -45,7 +45,12 @@ _EXCLUDED = {
     "patroni.proxy": "add [endpoint] to the new haop.toml",
     "patroni.watchdog": "a device of the old hosts",
 }
-REASONS = {**_EXCLUDED, "objectives": "a failover between hosts takes longer"}
+_RECOVERY = ("write_recovery", "read_recovery")
+REASONS = {
+    **_EXCLUDED,
+    **{f"objectives.{key}": "a failover between hosts takes longer" for key in _RECOVERY},
+    "backup.repository": "each cluster needs a folder of its own",
+}
 _OPTIONAL = {"port", "fast_failover"}  # if they do not fit the new hosts, their table is carried over without them
 _LOWEST_PORT = 1024  # in a host's network, only root listens on lower ones
 
@@ -105,24 +110,22 @@ def _carried(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]:
         for table, values in config_file.tables(old).items()
         if table.partition(".")[0] not in {"postgres", *_EXCLUDED}
     }
-    for key in () if old.spec.hosts else ("write_recovery", "read_recovery"):
+    for key in () if old.spec.hosts else _RECOVERY:
         if getattr(old.spec.objectives, f"{key}_seconds") == getattr(Objectives(), f"{key}_seconds"):
             tables.get("objectives", {}).pop(key, None)  # no failover between hosts meets the defaults of one machine
     for sidecar in old.spec.sidecars.values():
         if isinstance(sidecar, Archive):
-            tables[Archive.name] |= _repository(sidecar, old.spec, new)
+            tables[Archive.name] |= _repository(sidecar, new)
         elif sidecar.port < _LOWEST_PORT:
             tables.get(sidecar.name, {}).pop("port", None)
     return tables
 
 
-def _repository(archive: Archive, old: ClusterSpec, new: ClusterSpec) -> dict[str, str]:
-    """The same path; on this machine if that gets a node, so that the repository goes on."""
-    hosts = [new.hosts.host(new.host_of(node.name)) for node in new.nodes]
-    here = next(filter(is_this_machine, hosts), None)
-    if here and not old.deployment.in_containers:  # a container would take the files from the old servers' user
-        return {"repository": f"{archive.repository.rstrip('/')}-{new.name}", "host": here.name}
-    return {"repository": archive.repository, "host": (here or hosts[0]).name}
+def _repository(archive: Archive, new: ClusterSpec) -> dict[str, str]:
+    """The same path, but never the same folder: after `--back --accept-loss` both clusters use one timeline number."""
+    host = new.hosts.machines[0]
+    beside = f"{archive.repository.rstrip('/')}-{new.name}"
+    return {"repository": beside if is_this_machine(host) else archive.repository, "host": host.name}
 
 
 def _environment(old: Project, new: str) -> str:
@@ -130,7 +133,8 @@ def _environment(old: Project, new: str) -> str:
     known = _assignments((old.root / ENV).read_text(encoding="utf-8-sig"))
     known.pop("CLUSTER_ID", None)
     lines = [known.get(line.partition("=")[0], line) for line in new.splitlines()]
-    lines += [known[key] for key in (*Offsite.keys, NOTIFY_URLS, HEARTBEAT) if key in known]
+    offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()
+    lines += [known[key] for key in (*offsite, NOTIFY_URLS, HEARTBEAT) if key in known]
     return "\n".join(lines) + "\n"
 
 

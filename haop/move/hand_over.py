@@ -41,8 +41,9 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
         NoPrimary: the old cluster has no primary.
         HaopError: a step failed; the hint says what to do.
     """
-    with audited(old.project, "move") as outcome:
-        outcome.detail = f"to {new.project.root}"
+    # Without its own event, the new cluster's notifier would report the promotion as a failover.
+    with audited(old.project, "move") as outcome, audited(new.project, "move") as arrival:
+        outcome.detail, arrival.detail = f"to {new.project.root}", f"from {old.project.root}"
         departure = moved.departure(old.project)
         if departure and Path(departure.to) != new.project.root:
             raise Refused(
@@ -138,6 +139,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
     primary = primary_of(old)
     endpoint = old.runtime.endpoint(primary)
     _check_target(new, endpoint)
+    _stop_edited_copy(new, progress)
     with runtime.reverse_tunnel(endpoint) as reachable:
         moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write(new.project, new.stack())
@@ -152,7 +154,6 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         with progress.step("checkpoint; the new cluster catches up"):
             new_engine.await_final_record(_checkpoint(old, primary))
         stop_features(old)
-        services.stop_alerts(old)
         guard_hold.pause(old.project, None, guard_hold.DOWN)
         intent.begin(old.project, "move", primary)
         try:
@@ -164,6 +165,15 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         departure = moved.Departure(str(new.project.root), primary, str(last))
         moved.set_departure(old.project, departure)
         return departure
+
+
+def _stop_edited_copy(new: Cluster, progress: Progress) -> None:
+    """Apply what the operator has changed since an earlier attempt, while a restart of the nodes costs no client."""
+    if new.project.spec.hosts and moved.arrival(new.project) and render.check(new.project, new.stack()).stale:
+        new.runtime.check_programs(new.settings(), progress.step)
+        with progress.step(f"stop the copy, whose {CONFIG} has changed"):
+            for node in new.project.spec.nodes:
+                new.runtime.stop(node.name)
 
 
 def _admit(old: Cluster, new: Cluster, progress: Progress) -> None:

@@ -8,18 +8,19 @@ from haop.backup.service import BackupService, started
 from haop.cluster import Cluster
 from haop.docker import compose, helpers
 from haop.errors import CommandFailed, HaopError, HostUnreachable
-from haop.model.config.deployment import HOSTS
-from haop.model.config.hosts import HostSpec
+from haop.model.config.hosts import PROXY, HostSpec
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
-from haop.model.config.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Kind, Service, State
-from haop.monitoring.config import PROGRAM, Monitoring, Notify, service_name
+from haop.monitoring.config import PROGRAM, service_name
+from haop.pooler.config import poolers
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.progress import Progress
 
-# The application works without these, so their findings do not make a completed move look failed.
-AUXILIARY = (Archive.name, Offsite.name, Notify.name, Monitoring.name)
+# The findings of a repository that the move has just begun. They do not make a completed move look failed.
+NEW_REPOSITORY_FINDINGS = ("backup-none", "backup-disk")
+_STAYING = {"redis", "web"}
 
 
 def is_this_machine(host: HostSpec) -> bool:
@@ -60,7 +61,28 @@ def _provide(cluster: Cluster, services: Mapping[str, Service], purpose: str, pr
             if not containers.has_image(image):
                 compose.pull(image, ssh.engine(spec.hosts.host(spec.host_of(name))), report)
             if service.volume and service.volume.source:
-                helpers.create_folder(containers, image, service.volume.source)
+                helpers.ensure_folder(containers, image, service.volume.source)
+
+
+def occupied_repository(new: Cluster) -> str | None:
+    """The path of the new cluster's repository, if that folder has files already."""
+    if not isinstance(archive := new.project.spec.sidecars.get(Archive.name), Archive):
+        return None
+    containers, image = new.runtime.containers(Archive.name), node_image(new.project.spec)
+    return archive.repository if helpers.ensure_folder(containers, image, archive.repository) - {"lost+found"} else None
+
+
+def dropped(old: ClusterSpec, new: ClusterSpec) -> list[str]:
+    """The protection that only the old cluster has."""
+    before, after = (
+        {
+            "backups": Archive.name in spec.sidecars,
+            "offsite copy": Offsite.name in spec.sidecars,
+            "alerts": spec.notify or service_name(spec),
+        }
+        for spec in (old, new)
+    )
+    return [name for name in before if before[name] and not after[name]]
 
 
 def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
@@ -71,12 +93,14 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
         yield f"[backup]: new backups go to {after}; the earlier ones stay in {before}"
     if not spec.hosts:
         return
+    if poolers(spec.sidecars):
+        yield "[pooler]: it listens on 127.0.0.1 of each host; for applications elsewhere: haop dsn --route direct"
     if Offsite.name in spec.sidecars:
         yield f"[offsite]: {spec.host_of(Offsite.name)} uploads, and must reach the store"
     if notifier := service_name(spec):
         yield f"[{notifier}]: {spec.host_of(notifier)} sends the messages; afterwards, try that: haop notify test"
         if any(url.startswith(PROGRAM) for url in secrets.get(NOTIFY_URLS, "").split()):
-            yield f"{NOTIFY_URLS}: exec:// gets no messages, because their container lacks your program; replace it"
+            yield f"{NOTIFY_URLS}: exec:// gets no messages: the notifier's container lacks your program; replace it"
     elif secrets.get(HEARTBEAT):
         yield f"{HEARTBEAT}: no heartbeat is sent; over several hosts it needs [notify] or [monitoring]"
 
@@ -99,20 +123,12 @@ def begin_offsite_line(old: Cluster, new: Cluster) -> None:
             BackupService.of(new).run("restored")
 
 
-def stop_alerts(cluster: Cluster) -> None:
-    """The planned stop of its nodes is no outage."""
-    if name := service_name(cluster.project.spec):
-        _stop(cluster, name)
-
-
 def stop(cluster: Cluster) -> None:
-    """Free the repository, the store and the ports for the other cluster. Redis and the application keep running."""
-    for name, sidecar in reversed([*cluster.project.spec.sidecars.items()]):
-        if HOSTS.runtime in sidecar.runtimes:
-            _stop(cluster, name)
-
-
-def _stop(cluster: Cluster, name: str) -> None:
-    with suppress(HostUnreachable):
-        if cluster.runtime.state(name).state is State.RUNNING:
-            cluster.runtime.stop(name)
+    """Free the store and the ports for the other cluster. Redis and the application keep running."""
+    spec = cluster.project.spec
+    sidecars = [name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING]
+    proxies = [f"{PROXY}{host.name}" for host in spec.hosts.machines if spec.endpoint]
+    for name in (*proxies, *reversed(sidecars)):
+        with suppress(HaopError):  # a broken host must not keep the other cluster from starting
+            if cluster.runtime.state(name).state is State.RUNNING:
+                cluster.runtime.stop(name)

@@ -1,10 +1,12 @@
 """The project of the cluster that replaces the old one."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import reduce
 from pathlib import Path
 
+from haop.backup.config import Archive
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.move import configuration, services
@@ -21,7 +23,7 @@ _CA_FILES = ("ca.key", "ca.crt")
 @dataclass(frozen=True, slots=True)
 class Successor:
     project: Project
-    existed: bool  # before this command: the operator may have edited it
+    is_pristine: bool  # its haop.toml is as haop has written it, so haop may still change it
     reasons: Mapping[str, str]  # why a key or a table differs from the old cluster's
 
 
@@ -40,9 +42,13 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
         raise Refused("the application uses the endpoint of this machine, which would lead nowhere", hint=hint)
     if not old.runtime.tls:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
-    if existed := (folder / CONFIG).exists():
-        project, invalid = load(folder), dict[str, str]()
+    files, invalid = dict[str, str](), dict[str, str]()
+    if (folder / CONFIG).exists():
+        project = load(folder)
         _require_successor(project, old, options)
+        if options.hosts:
+            with suppress(Refused):  # these options need not work without the operator's edits
+                files, invalid = configuration.files(old.project, folder, options)
     elif options.hosts:
         declared.check(old)
         primary_of(old)
@@ -55,27 +61,32 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     for name in _CA_FILES:
         if not (project.tls / name).exists():
             state_file.replace(project.tls / name, (old.project.tls / name).read_bytes(), mode=0o600)
-    return Successor(project, existed, {**configuration.REASONS, **invalid})
+    return Successor(project, config_file.read(project) == files.get(CONFIG), {**configuration.REASONS, **invalid})
 
 
 def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
     """Prepare the hosts for the sidecars. One that cannot run there is turned off, and does not prevent the move.
 
     Raises:
-        Refused: such a sidecar is in a `haop.toml` that the operator may have edited.
+        Refused: such a sidecar is in a `haop.toml` that the operator has edited.
     """
     if moved.departure(old.project):  # writes have stopped already
         return new
+    cluster, path = Cluster.of(new.project), new.project.root / CONFIG
     with guard_hold.release(old.project, "move"):  # builds take minutes
-        failed = services.prepare(Cluster.of(new.project), progress)
-    if not failed:
+        failed = services.prepare(cluster, progress)
+    if not new.is_pristine:
+        for table, reason in failed.items():
+            hint = f"correct that, or remove [{table}] from {path}; then repeat the command"
+            raise Refused(f"[{table}] cannot run on the hosts: {reason}", hint=hint)
         return new
-    path = new.project.root / CONFIG
-    if new.existed:
-        table, reason = next(iter(failed.items()))
-        hint = f"correct that, or remove [{table}] from {path}; then repeat the command"
-        raise Refused(f"[{table}] cannot run on the hosts: {reason}", hint=hint)
-    state_file.replace(path, reduce(config_file.without_table, failed, config_file.read(new.project)), mode=0o644)
+    text = config_file.read(new.project)
+    may_choose = Archive.name not in failed and not moved.arrival(new.project)
+    if may_choose and (taken := services.occupied_repository(cluster)):
+        unique = f"{taken.rstrip('/')}-{cluster.secrets.cluster_id[:8]}"
+        state_file.replace(path, config_file.with_key(text, Archive.name, "repository", unique), mode=0o644)
+        return prepare(old, replace(new, project=load(new.project.root)), progress)
+    state_file.replace(path, reduce(config_file.without_table, failed, text), mode=0o644)
     reasons = {table: f"commented out, because it cannot run on the hosts: {why}" for table, why in failed.items()}
     return replace(new, project=load(new.project.root), reasons={**new.reasons, **reasons})
 

@@ -19,8 +19,7 @@ def between(old: Project, new: Project, reasons: Mapping[str, str]) -> list[str]
     """A line for each difference, without secrets. `reasons` explain them, by key or by table."""
     lines = []
     for subject, change in (*_of_tables(_tables(old), _tables(new)), *_of_arrays(old, new)):
-        name = subject.strip("[]")
-        reason = reasons.get(name) or reasons.get(name.rpartition(".")[0])
+        reason = reasons.get(subject.strip("[]")) if change != "added" else None
         lines.append(f"{subject}: {change}" + (f" ({reason})" if reason else ""))
     return [*lines, *_of_secrets(old.secrets().values, new.secrets().values)]
 
@@ -38,7 +37,8 @@ def _tables(project: Project) -> dict[str, Mapping[str, Any]]:
 def _of_tables(old: Mapping[str, Mapping[str, Any]], new: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
     for table, before in old.items():
         if table not in new:
-            yield f"[{table}]", _DROPPED + (f": {', '.join(before)}" if before else "")
+            keys = [f"{key} = {value}" if table == "postgres.sizing" else key for key, value in before.items()]
+            yield f"[{table}]", _DROPPED + (f"; its keys were {', '.join(keys)}" if keys else "")
             continue
         for key in {**before, **new[table]}:
             if before.get(key) != new[table].get(key):

@@ -15,7 +15,7 @@ from haop.system import state_file
 
 SOURCE_NODE = "elsewhere"  # the node name that stands for the source cluster's primary
 _DEPARTURE, _ARRIVAL = "moved.json", "arriving.json"
-_ALLOWED = {"move", "down", "logs", "events"}  # commands that still work on a moved cluster or an unfinished copy
+_ALLOWED = {"move", "down", "logs", "events", "copy"}  # these still work on a moved cluster or an unfinished copy
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from haop.model.config.table import SpecError, Table
 from haop.model.service import HealthCheck, Service, Volume
 from haop.pooler.config import PORT as POOLER_PORT
 from haop.pooler.config import Pooler
-from haop.system.files import shipped
+from haop.system.files import built, shipped
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PLACEHOLDER = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*))")
@@ -117,9 +117,10 @@ class Web(Sidecar):
             environment[f"{variable}_FILE"] = f"{_RUN}/{path}"
             files[PurePosixPath(path)] = f"{scheme}://{user}:{quote(password, safe='')}@{rest}"
         build = posixpath.join("..", self.build) if self.build else "./web"
+        demo = {} if self.image or self.build else _demo()
         return Service(
             name=self.name,
-            image=self.image,
+            image=built("haop-demo", *demo.values()) if demo else self.image,
             build=None if self.image else build,
             command=self.command,
             port=self.port,
@@ -129,8 +130,8 @@ class Web(Sidecar):
             # The application's own variables override haop's.
             environment={**environment, **self.environment},
             secrets=files,
-            runs_haop=not (self.image or self.build),
-            files={} if self.image or self.build else _demo(),
+            runs_haop=bool(demo),
+            files=demo,
         )
 
     def _required_variables(self) -> set[str]:

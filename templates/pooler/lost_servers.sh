@@ -5,6 +5,7 @@
 # server connection, so all clients of that database have to reconnect.
 watch_connections() {
     while sleep 2 && script_is_running; do
+        if [ -f "$state/timer" ]; then continue; fi  # RESUME would end the pause of a switchover
         if ! lost=$(unanswered_connections) || [ -z "$lost" ]; then continue; fi
         databases_with "$lost" | while read -r name; do
             log_line WARNING "a server does not answer: disconnect the clients of the database $name"

@@ -24,8 +24,6 @@ def shop() -> Iterator[Cluster]:
         port = max(node.port for node in made.project.spec.nodes) + 10
         with support.running(stacks.append_toml(made, f"\n[web]\nport = {port}\nlistens_on = 8000\n")) as cluster:
             yield cluster
-            image = stacks.inspect(cluster, "web")["Config"]["Image"]
-        stacks.docker("image", "rm", image)
 
 
 @pytest.fixture

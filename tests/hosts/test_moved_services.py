@@ -1,16 +1,21 @@
 """Backups, the offsite copy, alerts and the pooler go on after `haop move`, and after `--back`."""
 
 import json
+import re
 import time
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
 from haop.backup import commands
 from haop.backup.choice import Target
 from haop.cluster import Cluster
+from haop.errors import Refused
 from haop.model.service import State
-from haop.project import load
+from haop.move import hand_over, services
+from haop.operations import render
+from haop.project import config_file, load
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -21,7 +26,7 @@ from tests.hosts.site import machines
 from tests.hosts.support import move_target
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address, with_notify_urls
-from tests.pooler.support import answers, pooler_dsn, pooler_table
+from tests.pooler.support import answers, connect, pooler_dsn, pooler_table
 from tests.releases.versions import append
 
 pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
@@ -51,30 +56,30 @@ def await_upload(cluster):
     wait_until(is_uploaded, deadline=240, pause=5, waiting_for="the offsite copy")
 
 
-@pytest.mark.parametrize("repository", ["backups", "not/there/yet"])
-def test_services_follow_the_move_and_the_way_back(haop, folder, repository):
+@pytest.mark.parametrize("lost", [False, True], ids=["back", "accept-loss"])
+def test_services_follow_the_move_and_the_way_back(haop, folder, lost):
     require_compose()
     address = docker_bridge_address()
     with Store(address).running() as store, Receiver(address).running() as receiver:
         offsite = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n'
         tables = f"{offsite}[notify]\n{pooler_table('compose')}"
-        with protected(folder, tables, receiver) as old, move_target(old, folder / "new") as target:
+        with protected(folder, tables, receiver) as old, move_target(old, folder / "new") as new:
             await_upload(old)
-            config = target.project.root / "haop.toml"
-            config.write_text(config.read_text().replace(str(folder / "backups"), str(folder / repository)))
-            new = Cluster.of(load(config.parent))
-            for argument, left, active, last in (("new", old, new, 20), ("--back", new, old, 30)):
-                done = haop("-C", "old", "move", argument, "--yes")
-                print(done.err, done.out)
-                assert done.code == 0
-                assert ("the earlier ones stay" in done.err) == (repository != "backups")
-                assert "is not copied" not in done.err
+            kept = {*range(1, 11)}
+            for arguments, left, active, last in ((["new"], old, new, 20), (["--back"], new, old, 30)):
+                if lost and active is old:
+                    for name in (support.standby_of(new), support.primary_of(new)):
+                        new.runtime.kill(name)
+                    arguments.append("--accept-loss")
+                    kept -= {*range(11, 21)}
+                done = haop("-C", "old", "move", *arguments, "--yes")
+                assert (done.code, "is not copied" in done.err) == (0, False), done.err + done.out
                 assert {left.runtime.state(name).state for name in left.project.spec.sidecars} == {State.STOPPED}
-                if repository != "backups":
-                    take_backup(active)
+                take_backup(active)
                 write(active, last - 9, last)
+                kept |= {*range(last - 9, last + 1)}
                 await_archived(active)
-                assert restored_rows(active, Target()) == {*range(1, last + 1)}
+                assert restored_rows(active, Target()) == kept
                 assert answers(pooler_dsn(active))
                 tested = haop("-C", str(active.project.root), "notify", "test")
                 assert (tested.code, tested.err) == (0, "")
@@ -84,8 +89,46 @@ def test_services_follow_the_move_and_the_way_back(haop, folder, repository):
             done = haop("-C", "old", "copy", "../copy", "--offsite", f"--first-port={support.free_ports(2)}")
             assert (done.code, "[offsite]: not carried over" in done.err) == (0, True), done.err
             with cleaned_up(folder / "copy") as copy:
-                assert rows(copy) == {*range(1, 31)}
-            print(receiver.titles())
+                assert rows(copy) == kept
+            assert not [title for title in receiver.titles() if title.endswith("is the primary now")]
+
+
+def test_edits_after_a_declined_move_take_effect_before_writes_stop(haop, folder):
+    def decline():
+        raise Refused("no")
+
+    require_compose()
+    endpoint = support.endpoint_table("compose")
+    with protected(folder, endpoint) as old, move_target(old, folder / "new") as target:
+        services.prepare(target, support.Quiet())
+        with pytest.raises(Refused, match=r"^no$"):
+            hand_over.move(old, target, support.Quiet(), decline)
+        config, port = target.project.root / "haop.toml", target.project.spec.nodes[0].port
+        text = (
+            config.read_text().replace(f"port = {port}\n", f"port = {support.free_ports(1, 11000, 500)}\n") + endpoint
+        )
+        for name, code in (("shared_bufers", 2), ("shared_buffers", 0)):
+            config.write_text(config_file.with_key(text, "postgres.parameters", name, "64MB"))
+            done = haop("-C", "old", "move", "new", "--yes")
+            assert (done.code, "restart db" in done.err) == (code, False), done.err + done.out
+        address = haop("-C", "new", "dsn", "--route", "endpoint", "--show-password").out.strip()
+        with connect(address) as link:
+            assert link.execute("SHOW shared_buffers").fetchone() == ("64MB",)
+        assert haop("-C", "old", "move", "--back", "--yes").code == 0
+        with connect(address) as link:
+            assert link.execute("SHOW shared_buffers").fetchone() == ("128MB",)
+
+
+def test_edited_project_whose_repository_cannot_be_created_is_refused_unchanged(haop, folder):
+    require_compose()
+    with protected(folder, "") as old, move_target(old, folder / "new") as new:
+        Path(new.project.spec.sidecars["backup"].repository).touch()
+        config = new.project.root / "haop.toml"
+        config.write_text(text := re.sub(r'(?m)^(repository = "[^"]*)', r"\1/below-a-file", config.read_text()))
+        render.refresh(new)
+        done = haop("-C", "old", "move", "new", "--yes")
+        assert (done.code, "[backup] cannot run" in done.err, config.read_text()) == (2, True, text), done.err
+        write(old, 11, 11)
 
 
 def test_service_whose_image_the_hosts_cannot_get_is_named_and_the_move_succeeds(haop, folder):
@@ -102,5 +145,12 @@ def test_service_whose_image_the_hosts_cannot_get_is_named_and_the_move_succeeds
             assert done.err.index("[offsite]: not carried over") < done.err.index("stop and fence")
             new = Cluster.of(load(folder / "new"))
             assert [*new.project.spec.sidecars] == ["backup"]
+            assert "has no offsite copy" in done.err
+            # The hosts see this machine's files, so the repository's path is taken there.
+            assert new.project.spec.sidecars["backup"].repository.startswith(f"{folder}/backups-")
             take_backup(new)
             assert restored_rows(new, Target()) == {*range(1, 11)}
+            done = haop("-C", "old", "copy", "../earlier", f"--first-port={support.free_ports(2)}")
+            assert done.code == 0, done.err
+            with cleaned_up(folder / "earlier") as copy:
+                assert rows(copy) == {*range(1, 11)}

@@ -227,12 +227,10 @@ def test_value_that_does_not_fit_the_hosts_is_named_and_not_refused(
     assert [line for line in lines if line.lstrip("[").startswith(key)]
 
 
-@pytest.mark.parametrize(("deployment", "suffix"), [(COMPOSE, ""), (LOCAL, "-new")])
-def test_backups_stay_on_this_machine_if_it_is_a_host(folder, deployment, suffix):
-    old = source(folder, deployment)
-    new, _ = moved(old, hosts=(*NEW_HOSTS[:2], "here=unix:///run/docker.sock,10.0.1.3"))
-    before, after = (each.spec.sidecars["backup"] for each in (old, new))
-    assert (after.host, after.repository) == ("here", before.repository + suffix)
+def test_clusters_on_one_machine_do_not_share_a_repository(folder):
+    old = source(folder, COMPOSE)
+    new, _ = moved(old, hosts=("here=unix:///run/docker.sock,10.0.1.3", *NEW_HOSTS[:2]))
+    assert new.spec.sidecars["backup"].repository == f"{old.spec.sidecars['backup'].repository}-new"
 
 
 @pytest.mark.parametrize(("changes", "remark"), [({}, "exec:// gets no messages"), ({"notify": None}, "no heartbeat")])

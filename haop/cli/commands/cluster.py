@@ -250,7 +250,7 @@ def show(
     strict: bool = False,
     tolerated: "Sequence[str]" = (),
 ) -> None:
-    """Print an assessment; exit with the code of its health, without the findings of the `tolerated` services."""
+    """Print an assessment; exit with the code of its health, without the findings whose codes are `tolerated`."""
     from haop.cli.output import console
     from haop.cli.output import status as tables
     from haop.model.finding import Severity
@@ -262,8 +262,8 @@ def show(
     else:
         console.OUT.print(tables.status(spec, assessment))
     to_do = strict and any(finding.hint for finding in assessment.findings)
-    troubled = {finding.node for finding in assessment.findings if finding.severity is not Severity.INFO}
-    code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 0 if tolerated and troubled <= {*tolerated} else 3}.get(
+    problems = {finding.code for finding in assessment.findings if finding.severity is not Severity.INFO}
+    code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 0 if tolerated and problems <= {*tolerated} else 3}.get(
         assessment.health, 4
     )
     if code:

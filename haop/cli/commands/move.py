@@ -117,16 +117,12 @@ def _move(
 ) -> None:
     """Run the move; the command already holds the lock of the cluster `locked`."""
     from haop.cli.commands.cluster import show_started
-    from haop.cli.output.console import ERR, Steps
-    from haop.model.text import one_line
+    from haop.cli.output.console import ERR, Steps, warn
     from haop.move import hand_over as operation
     from haop.move import services
-    from haop.project import differences, locks
+    from haop.project import locks
 
-    # With -q too: the question makes no sense without them.
-    typer.echo(f"{new.project.root} differs from {old.project.root}:", err=True)
-    for line in (*differences.between(old.project, new.project, reasons), *services.remarks(old, new)):
-        typer.echo(f"  {one_line(line)}", err=True)
+    _print_differences(old, new, reasons)
     for slot in operation.uncopied_slots(old):
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
     if (hosts := new.project.spec.hosts) and hosts.allow == ():
@@ -134,13 +130,27 @@ def _move(
     elif hosts and hosts.allow:
         admits = f"{new.project.root} admits clients only from its hosts and {', '.join(hosts.allow)}"
         ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
-    other, tolerated = (new, services.AUXILIARY) if locked is old else (old, ())
+    other, tolerated = (new, services.NEW_REPOSITORY_FINDINGS) if locked is old else (old, ())
     try:
         with locks.held(other.project, "move"), other.engine.cluster_lock("move"):
-            show_started(new, operation.move(old, new, Steps(), ask), as_json=False, tolerated=tolerated)
+            assessment = operation.move(old, new, Steps(), ask)
+            for name in services.dropped(old.project.spec, new.project.spec):
+                warn(f"{new.project.root} has no {name}", f"add the table that {old.project.root} has, then: haop up")
+            show_started(new, assessment, as_json=False, tolerated=tolerated)
     except KeyboardInterrupt:
         ERR.print(f"\n{operation.interruption_message(old, new)}", style="yellow", soft_wrap=True)
         raise
+
+
+def _print_differences(old: "Cluster", new: "Cluster", reasons: "Mapping[str, str]") -> None:
+    from haop.model.text import one_line
+    from haop.move import services
+    from haop.project import differences
+
+    # With -q too: the question makes no sense without them.
+    typer.echo(f"{new.project.root} differs from {old.project.root}:", err=True)
+    for line in (*differences.between(old.project, new.project, reasons), *services.remarks(old, new)):
+        typer.echo(f"  {one_line(line)}", err=True)
 
 
 def _open_successor(cluster: "Cluster", to: Path, nodes: int | None, hosts: "Sequence[str]") -> "Successor":
@@ -170,6 +180,7 @@ def _abandon_successor(cluster: "Cluster", *, assume: bool) -> None:
         if other_cluster:
             stack.enter_context(locks.held(other_cluster.project, "move"))
             stack.enter_context(other_cluster.engine.cluster_lock("move"))
+            _print_differences(other_cluster, cluster, {})
         problem = (
             operation.unfenceable_reason(other_cluster)
             if other_cluster

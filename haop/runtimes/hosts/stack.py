@@ -151,6 +151,8 @@ class HostStack:
         if due := [name for name in services if name not in existing or (name in outdated and name not in running)]:
             self.compose.build([services[name] for name in due], self.containers.has_image, report)
             self.compose.run("up", "--no-start", "--no-deps", *due, report=report)
+            for name in (name for name in due if services[name].runs_haop):
+                self._provide_package(name)  # at once: a recreated node must start even if this command gets no further
             self.check_etcd()  # after `haop down` its volume can be read only now
         self.remember_etcd()
         return running
