@@ -16,6 +16,7 @@ from haop.engines.patroni import (
     restore,
     roles,
     shutdown,
+    standbys,
     upgrade,
 )
 from haop.engines.patroni.control import PatroniNodes
@@ -112,13 +113,13 @@ class PatroniEngine(PatroniNodes):
         """Only for the failover that Patroni does not do by itself: to a standby that may lack writes."""
         return roles.Failover(self, to, accept_loss=accept_loss)
 
-    def rejoin(self, node: str) -> roles.Rejoin:
+    def rejoin(self, node: str) -> standbys.Rejoin:
         """Start the node; Patroni rewinds it if necessary."""
-        return roles.Rejoin(self, node)
+        return standbys.Rejoin(self, node)
 
-    def rebuild(self, node: str) -> roles.Rebuild:
+    def rebuild(self, node: str) -> standbys.Rebuild:
         """Patroni reinitialises the node from the primary."""
-        return roles.Rebuild(self, node)
+        return standbys.Rebuild(self, node)
 
     @property
     def guard_operations(self) -> None:
