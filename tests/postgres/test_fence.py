@@ -117,6 +117,20 @@ def test_reinstated_primary_is_unfenced_and_keeps_its_settings(shop: Cluster) ->
     assert b"FENCED" not in (support.streaming(shop).data.read(old, _CONF) or b"")
 
 
+def test_reinstatement_fails_when_the_node_exits(shop: Cluster) -> None:
+    old = support.primary_of(shop)
+    members = support.streaming(shop)
+    members.data.fence(old)
+    support.run_shell_on_node(shop, old, 'echo "work_mem = plenty" >>"$PGDATA/postgresql.auto.conf"')
+    try:
+        with pytest.raises(HaopError, match=f"{old} ended: "):
+            reinstate(members, old)
+    finally:
+        members.data.fence(old)
+        support.run_shell_on_node(shop, old, 'sed -i /plenty/d "$PGDATA/postgresql.auto.conf"')
+    reinstate(members, old)
+
+
 @pytest.mark.core("local", "compose")
 def test_failover_and_up_kill_server_on_fenced_data(shop: Cluster) -> None:
     """The primary is started by hand after it was fenced and before any standby is promoted."""

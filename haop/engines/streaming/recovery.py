@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from haop.engines.streaming import following
 from haop.engines.streaming.members import Members
-from haop.errors import DeadlineExceeded, NoPrimary, Refused
+from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
@@ -94,8 +94,16 @@ def reinstate(members: Members, name: str) -> None:
 
     Raises:
         Refused: another node is primary, or may be.
+        HaopError: it has exited.
         DeadlineExceeded: it does not accept writes.
     """
+
+    def has_started() -> bool:
+        node = members.observe().node(name)
+        if node.service.state in {State.STOPPED, State.ABSENT}:
+            raise HaopError(f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}")
+        return accepts_writes(node)
+
     runtime = members.runtime
     others = [node.name for node in members.spec.nodes if node.name != name]
     if rival := next((n for n in others if members.may_be_primary(n)), None):
@@ -104,7 +112,7 @@ def reinstate(members: Members, name: str) -> None:
         members.data.reinstate(name)
     runtime.start(members.services()[name])
     wait_until(
-        lambda: accepts_writes(members.observe().node(name)),
+        has_started,
         deadline=_START_SECONDS,
         pause=0.05,
         waiting_for=f"{name} to accept writes again",
