@@ -6,12 +6,14 @@ from functools import partial
 from haop import features
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.config.hosts import VOTER
 from haop.model.config.spec import slot_of
 from haop.model.finding import Finding, Severity
 from haop.model.server import Role
 from haop.model.service import State
 from haop.postgres import replication
 from haop.postgres.connection import connected
+from haop.runtimes.names import is_node, service_of
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -23,7 +25,7 @@ def find(cluster: Cluster) -> Sequence[str]:
         Refused: an orphan has the primary's data. Without it, the cluster would get a second primary, or have none.
     """
     orphans = cluster.runtime.orphans()
-    nodes = [name for name in orphans if name not in features.sidecar_names()]
+    nodes = [name for name in orphans if is_node(cluster.project.spec, name)]
     if not cluster.deployment.has_guard:  # a stopped node soon loses Patroni's leader key
         nodes = [name for name in nodes if cluster.runtime.state(name).state is not State.STOPPED]
     if primary := next((name for name in nodes if _is_primary(cluster, name)), None):
@@ -46,7 +48,7 @@ def remove(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
     for name in names:
         with progress.step(f"remove {name}"):
             cluster.runtime.stop(name)
-            if name not in features.sidecar_names():
+            if is_node(cluster.project.spec, name):
                 _drop_slots(cluster, name)
             cluster.runtime.remove(name)
 
@@ -66,12 +68,9 @@ def findings(names: Sequence[str]) -> tuple[Finding, ...]:
 
 
 def _deleted(cluster: Cluster, name: str) -> str:
-    if (service := name.partition("@")[0]) in features.sidecar_names():
-        return (
-            "deletes its container and its data"
-            if service in features.sidecars_with_data()
-            else "deletes its container"
-        )
+    if not is_node(cluster.project.spec, name):
+        has_data = service_of(name) in features.sidecars_with_data() or name.startswith(VOTER)
+        return "deletes its container and its data" if has_data else "deletes its container"
     loss = "; it was primary: writes that only it has are lost" if _was_primary(cluster, name) else ""
     return f"deletes the node, its data and its slot{loss}"
 

@@ -28,7 +28,8 @@ from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose import preflight, scripts
 from haop.runtimes.compose.data import ContainerData
-from haop.runtimes.compose.stack import CLUSTER, Stack, is_node, write_secrets
+from haop.runtimes.compose.stack import CLUSTER, Stack, write_secrets
+from haop.runtimes.names import is_node
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"

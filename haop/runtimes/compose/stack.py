@@ -7,16 +7,16 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from haop import features
 from haop.docker.compose import Compose
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
-from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.config.spec import node_image
 from haop.model.service import Service
 from haop.project import ENV, Project
 from haop.runtimes.base import Step
 from haop.runtimes.compose import logs, preflight
 from haop.runtimes.compose.fence import ContainerFence
+from haop.runtimes.names import is_node
 from haop.system import package
 
 if TYPE_CHECKING:
@@ -25,11 +25,6 @@ if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
-
-
-def is_node(spec: ClusterSpec, name: str) -> bool:
-    """Whether a service is a node and not a sidecar; also true of a node that `haop.toml` no longer names."""
-    return name not in features.sidecar_names() or any(node.name == name for node in spec.nodes)
 
 
 class ContainerCreator:

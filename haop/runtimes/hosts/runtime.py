@@ -26,6 +26,7 @@ from haop.runtimes.hosts import admission as host_admission
 from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh
 from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.stack import HostStack, on_each
+from haop.runtimes.names import service_of
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -243,7 +244,7 @@ class HostsRuntime(Runtime):
 
     def remove(self, name: str) -> None:
         """Remove the container and its volumes."""
-        self._remove(self._stack(name), _service(name))
+        self._remove(self._stack(name), service_of(name))
 
     def _remove(self, stack: HostStack, name: str) -> None:
         from haop.docker import orphans  # noqa: PLC0415 - see above
@@ -253,7 +254,7 @@ class HostsRuntime(Runtime):
 
     def state(self, name: str) -> ServiceState:
         """The state from the host's Docker; `unknown`, with the reason, if the host does not answer."""
-        stack, name = self._stack(name), _service(name)
+        stack, name = self._stack(name), service_of(name)
         containers = stack.containers
         try:
             found = containers.inspect(name)
@@ -292,11 +293,11 @@ class HostsRuntime(Runtime):
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
         """Send the stop signal, and wait."""
         containers = self._stack(name).containers
-        if (found := containers.inspect(_service(name))) and found["State"]["Running"]:
+        if (found := containers.inspect(service_of(name))) and found["State"]["Running"]:
             self.resume(name)
             seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
             is_node = any(node.name == name for node in self._spec.nodes)
-            containers.stop(_service(name), seconds, progress=(lambda: self.work(name)) if is_node else None)
+            containers.stop(service_of(name), seconds, progress=(lambda: self.work(name)) if is_node else None)
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""
@@ -309,7 +310,7 @@ class HostsRuntime(Runtime):
 
     def resume(self, name: str) -> None:
         if self.state(name).state is State.PAUSED:
-            self._stack(name).containers.unpause(_service(name))
+            self._stack(name).containers.unpause(service_of(name))
 
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
@@ -413,8 +414,3 @@ class HostsRuntime(Runtime):
             host: {name: service for name, service in services.items() if self._spec.host_of(name) == host}
             for host in self._stacks
         }
-
-
-def _service(name: str) -> str:
-    """The service part of a name from `name_of`."""
-    return name.partition("@")[0]

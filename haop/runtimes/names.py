@@ -1,0 +1,19 @@
+"""What the name of a service says about it, also after `haop.toml` has lost the service."""
+
+from haop import features
+from haop.model.config.hosts import PROXY, VOTER, WATCHER
+from haop.model.config.spec import ClusterSpec
+
+
+def service_of(name: str) -> str:
+    """The service without its host: an orphan is named `SERVICE@ADDRESS` if another service has its name."""
+    return name.partition("@")[0]
+
+
+def is_node(spec: ClusterSpec, name: str) -> bool:
+    """Whether a service or an orphan is a PostgreSQL node. A name that no other kind of service has is a node's."""
+    service = service_of(name)
+    if any(node.name == service for node in spec.nodes):
+        return True
+    belongs_to_host = bool(spec.hosts) and service.startswith((VOTER, WATCHER, PROXY))
+    return not belongs_to_host and service not in features.sidecar_names()
