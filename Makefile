@@ -30,7 +30,7 @@ test: $(STAMP) ## Those tests, and one on real servers for each promise of the R
 matrix: $(STAMP) ## Every test, on each runtime and on the oldest and the newest PostgreSQL
 	$(PYTEST) --numprocesses 2 --resume matrix.jsonl $(PIECE)
 
-soak: $(STAMP) ## Repeated tests at full count, kills at random instants, the next HAOP_SOAK_HISTORIES=50 random histories
+soak: $(STAMP) ## Repeated tests at full count, kills at random instants, the next HAOP_SOAK_HISTORIES=50 random histories on one machine and over hosts
 	HAOP_SOAK=1 $(PYTEST) --numprocesses 2 --resume soak-tests.jsonl --timeout 4000 -m "repeated or soak or soak_only" $(PIECE)
 
 lint: $(STAMP) ## ruff, mypy, import-linter, shellcheck, hadolint

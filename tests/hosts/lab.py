@@ -150,6 +150,10 @@ class Host:
         for name in ("containers", "volumes"):
             shutil.rmtree(self.folder / "docker" / name, ignore_errors=True)
 
+    def volume(self, name: str) -> Path:
+        """The folder of one of the host's volumes, which can be read while the host is off."""
+        return self.folder / "docker" / "volumes" / name / "_data"
+
     @property
     def is_on(self) -> bool:
         return self._process is not None

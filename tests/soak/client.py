@@ -1,8 +1,8 @@
 """Plain psycopg clients in a separate process: they write rows, or poll which nodes are out of recovery.
 
-Run as `python -m tests.soak.client writers|heavy|observer FILE`. Standard input gives the nodes' ports and the login as
-JSON; the process exits at end of input. A client appends each observation to FILE as one line before it continues.
-The machine never crashes in these histories, so a written line survives.
+Run as `python -m tests.soak.client writers|heavy|observer FILE`. Standard input gives the nodes' addresses and the
+login as JSON; the process exits at end of input. A client appends each observation to FILE as one line before it
+continues. The clients' machine never crashes in these histories, so a written line survives.
 """
 
 import itertools
@@ -22,13 +22,16 @@ _PACE_SECONDS, _WATCH_SECONDS, _REFUSED_SECONDS = 0.025, 0.05, 0.1
 _APPLICATIONS = 2
 _PAD = "x" * 200
 _INSERT = (
-    "INSERT INTO soak VALUES (%s, %s) RETURNING current_setting('cluster_name'), "
+    "INSERT INTO soak VALUES (%s, %s) RETURNING pg_postmaster_start_time()::text, "
     "('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int, pg_current_wal_insert_lsn()::text"
 )
 BULK_ROWS = 60_000  # of a kilobyte
 _REWRITE = "UPDATE bulk SET version = version + 1, pad = reverse(pad) WHERE id BETWEEN %(first)s AND %(first)s + 999"
 _ASK = "SELECT pg_is_in_recovery(), pg_postmaster_start_time()::text"
+# A host that has lost its power closes no connection. The kernel of a frozen server still answers.
+_KEEPALIVE = {"keepalives_idle": 1, "keepalives_interval": 1, "tcp_user_timeout": 4000}
 Link = psycopg.Connection[tuple[Any, ...]]
+Nodes = dict[tuple[str, int], str]  # the name for each host and port
 Recorder = Callable[[dict[str, Any]], None]
 
 
@@ -46,7 +49,9 @@ class TimeoutConnection(psycopg.Connection[tuple[Any, ...]]):
             raise
 
 
-def write(record: Recorder, numbers: Iterator[int], connect: Callable[[], Link], *, persistent: bool) -> NoReturn:
+def write(
+    record: Recorder, numbers: Iterator[int], connect: Callable[[], Link], nodes: Nodes, *, persistent: bool
+) -> NoReturn:
     """Insert rows forever. With `persistent`, stay connected to a server that has become read-only."""
     link: Link | None = None
     while True:
@@ -54,9 +59,9 @@ def write(record: Recorder, numbers: Iterator[int], connect: Callable[[], Link],
         try:
             link = link or connect()
             number, sent = next(numbers), time.monotonic()
-            node, timeline, lsn = _answer(link.execute(_INSERT, (number, _PAD)))
-            at = time.monotonic()
-            record({"number": number, "node": node, "timeline": timeline, "lsn": lsn, "sent": sent, "at": at})
+            started, timeline, lsn = _answer(link.execute(_INSERT, (number, _PAD)))
+            server = {"node": nodes[link.info.host, link.info.port], "started": started, "timeline": timeline}
+            record({"number": number, **server, "lsn": lsn, "sent": sent, "at": time.monotonic()})
         except errors.ReadOnlySqlTransaction:
             if not persistent:
                 _close(link)
@@ -112,15 +117,16 @@ def _close(link: Link | None) -> None:
 def main(role: str, path: str) -> None:
     """Start a thread for each client, and exit at the end of standard input."""
     config = json.loads(sys.stdin.readline())
-    ports: dict[str, int] = config["ports"]
+    addresses: dict[str, tuple[str, int]] = config["addresses"]
+    nodes = {(host, port): name for name, (host, port) in addresses.items()}
     file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
     def record(line: dict[str, Any]) -> None:
         os.write(file, (json.dumps(line) + "\n").encode())
 
     def to(names: list[str], kind: type[Link], session: str = "any") -> Callable[[], Link]:
-        hosts, numbers = ",".join("127.0.0.1" for _ in names), ",".join(str(ports[name]) for name in names)
-        parameters = {**config["login"], "host": hosts, "port": numbers, "target_session_attrs": session}
+        hosts, ports = (",".join(str(addresses[name][part]) for name in names) for part in (0, 1))
+        parameters = {**config["login"], **_KEEPALIVE, "host": hosts, "port": ports, "target_session_attrs": session}
         parameters = {**parameters, "application_name": "haop test"}  # else its writes to standbys are a finding
         return lambda: kind.connect(**parameters, autocommit=True, connect_timeout=2, gssencmode="disable")
 
@@ -128,19 +134,19 @@ def main(role: str, path: str) -> None:
     if role == "observer":
         threads += [
             threading.Thread(target=watch, args=(record, name, to([name], TimeoutConnection)), daemon=True)
-            for name in ports
+            for name in addresses
         ]
     elif role == "heavy":
-        connect = to(list(ports), TimeoutConnection, "read-write")
+        connect = to(list(addresses), TimeoutConnection, "read-write")
         threads.append(threading.Thread(target=rewrite, args=(record, connect), daemon=True))
     else:
         rows = itertools.count(1)
-        clients = [(to(list(ports), TimeoutConnection, "read-write"), False) for _ in range(_APPLICATIONS)]
+        clients = [(to(list(addresses), TimeoutConnection, "read-write"), False) for _ in range(_APPLICATIONS)]
         # One direct client per node, without a timeout: a commit that a node acknowledges after a freeze counts too.
-        clients += [(to([name], psycopg.Connection), True) for name in ports]
+        clients += [(to([name], psycopg.Connection), True) for name in addresses]
         for connect, persistent in clients:
             work = threading.Thread(
-                target=write, args=(record, rows, connect), kwargs={"persistent": persistent}, daemon=True
+                target=write, args=(record, rows, connect, nodes), kwargs={"persistent": persistent}, daemon=True
             )
             threads.append(work)
     for thread in threads:

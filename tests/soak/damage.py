@@ -1,8 +1,8 @@
-"""Faults on the data of a stopped node: corrupt its WAL, or start its volume in another container."""
+"""Faults on a node's WAL and data: hold its WAL back, corrupt it, or start its volume in another container."""
 
 import os
 import signal
-from contextlib import suppress
+from collections.abc import Callable
 
 from haop.cluster import Cluster
 from haop.model.lsn import Lsn
@@ -12,7 +12,7 @@ from tests import support
 from tests.compose import stacks
 
 _PAGE = 8192
-_SENDERS = "SELECT pid FROM pg_stat_replication"
+_SENDERS = "SELECT pid FROM pg_stat_replication WHERE application_name LIKE '{}'"
 _MESSAGES = "SELECT pg_logical_emit_message(false, 'soak', repeat('x', 7000)) FROM generate_series(1, 60)"
 
 
@@ -36,7 +36,7 @@ def damage(cluster: Cluster, node: str) -> str:
 def _unsent(cluster: Cluster, node: str) -> tuple[Lsn, Lsn, Lsn]:
     """Write WAL that no standby receives; return the standbys' receive LSN, and the start and end of that WAL."""
     standbys = [other.name for other in cluster.project.spec.nodes if other.name != node]
-    _stop_senders(cluster, node)
+    stop_senders(cluster, node)
     received = max(_position(cluster, standby, "pg_last_wal_receive_lsn()") for standby in standbys)
     begin = _position(cluster, node, "pg_current_wal_insert_lsn()")
     support.sql(cluster, node, _MESSAGES)
@@ -75,19 +75,24 @@ def run_volume(cluster: Cluster, node: str) -> str:
     return stray
 
 
-def _stop_senders(cluster: Cluster, node: str) -> None:
-    """Freeze all WAL senders, including any that replace one that has just exited."""
+def stop_senders(cluster: Cluster, node: str, to: str = "%") -> Callable[[], object]:
+    """Freeze the WAL senders to one standby or all, and any that replace one that has just exited; return the thaw."""
     stopped: set[int] = set()
-    while left := {int(str(row[0])) for row in support.sql(cluster, node, _SENDERS)} - stopped:
-        for pid in left:
-            if isinstance(cluster.runtime, LocalRuntime):
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGSTOP)
-                    stopped.add(pid)
-            else:
-                kill = ("sh", "-c", f"kill -STOP {pid}")
-                done = stacks.try_docker("exec", "--user", "postgres", stacks.container(cluster, node), *kill)
-                stopped |= {pid} if done.returncode == 0 else set()
+    while left := {int(str(row[0])) for row in support.sql(cluster, node, _SENDERS.format(to))} - stopped:
+        stopped |= {pid for pid in left if _signal(cluster, node, pid, signal.SIGSTOP)}
+    return lambda: [_signal(cluster, node, pid, signal.SIGCONT) for pid in stopped]
+
+
+def _signal(cluster: Cluster, node: str, pid: int, number: signal.Signals) -> bool:
+    """Send a signal to a process of the node; whether it was still there."""
+    if not isinstance(cluster.runtime, LocalRuntime):
+        kill = ("sh", "-c", f"kill -{number.name.removeprefix('SIG')} {pid}")
+        return stacks.try_docker("exec", "--user", "postgres", stacks.container(cluster, node), *kill).returncode == 0
+    try:
+        os.kill(pid, number)
+    except ProcessLookupError:
+        return False
+    return True
 
 
 def _position(cluster: Cluster, node: str, function: str) -> Lsn:

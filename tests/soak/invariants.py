@@ -1,7 +1,7 @@
-"""Check the clients' observations against the invariants. The only input from haop is its reports of missing WAL."""
+"""Check the clients' observations against the invariants. The only input from haop is what it reported as lost."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from itertools import combinations
 
@@ -9,8 +9,6 @@ from haop.model.lsn import Lsn
 
 # The longest time for which two nodes may both be out of recovery.
 OVERLAP_SECONDS = 1.0
-# A row's commit record comes slightly after the LSN that its INSERT returned, because other clients write too.
-_SLACK_BYTES, _HEAVY_SLACK_BYTES = 2**16, 2**22
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -18,7 +16,8 @@ class Ack:
     """A row that a server acknowledged. Times are of the machine's monotonic clock."""
 
     number: int
-    node: str  # as reported by the server
+    node: str
+    started: str  # the postmaster's start time
     timeline: int
     lsn: Lsn  # the insert LSN before the commit
     sent: float
@@ -76,70 +75,41 @@ def lost(acks: Iterable[Ack], rows: Set[int]) -> list[Ack]:
     return [ack for ack in acks if ack.number not in rows]
 
 
-def judge_loss(missing: Sequence[Ack], gaps: Sequence[Gap], *, heavy: bool = False) -> list[Problem]:
-    """An acknowledged row may be lost only within WAL that haop reported as missing."""
-    slack = _HEAVY_SLACK_BYTES if heavy else _SLACK_BYTES
-    unreported = [ack for ack in missing if not any(_covers(gap, ack.lsn, slack) for gap in gaps)]
-    if not unreported:
-        return []
-    first = min(unreported, key=lambda ack: ack.at)
-    return [
-        Problem(
-            "lost",
-            f"{len(unreported)} acknowledged rows are gone and nothing says so; the first: {first.number} "
-            f"of {first.node}, timeline {first.timeline}, {first.lsn}",
-        )
-    ]
-
-
-def judge_split(acks: Sequence[Ack]) -> list[Problem]:
-    """No server acknowledges a write after a server on a later timeline has, and each timeline has only one primary."""
-    found: list[Problem] = []
-    first: dict[int, Ack] = {}
-    for ack in sorted(acks, key=lambda ack: ack.at):
-        first.setdefault(ack.timeline, ack)
-    for timeline, earliest in first.items():
-        late = [ack for ack in acks if ack.timeline < timeline and ack.sent > earliest.at]
-        if late:
-            whose = ", ".join(sorted({f"{ack.node} (timeline {ack.timeline})" for ack in late}))
-            seconds = max(ack.at for ack in late) - earliest.at
-            found.append(
-                Problem(
-                    "split",
-                    f"{whose} acknowledged {len(late)} writes after {earliest.node} "
-                    f"(timeline {timeline}) had, for {seconds:.2f} s",
-                )
-            )
-    owners: dict[int, set[str]] = {}
-    for ack in acks:
-        owners.setdefault(ack.timeline, set()).add(ack.node)
-    found += [
-        Problem("timeline", f"{' and '.join(sorted(nodes))} both acknowledged writes on timeline {timeline}")
-        for timeline, nodes in owners.items()
-        if len(nodes) > 1
-    ]
+def judge_loss(
+    missing: Sequence[Ack], *, reported_at: float | None, accepted_at: float | None, strict: bool
+) -> list[Problem]:
+    """A loss needs `commits-lost`, and with `sync_strict` also `--accept-loss`. Neither covers a row of later."""
+    found = []
+    if unreported := [ack for ack in missing if reported_at is None or ack.sent > reported_at]:
+        found.append(Problem("unreported-loss", f"without commits-lost: {_gone(unreported)}"))
+    if strict and (unasked := [ack for ack in missing if accepted_at is None or ack.sent > accepted_at]):
+        found.append(Problem("strict-loss", f"with sync_strict and without --accept-loss: {_gone(unasked)}"))
     return found
+
+
+def judge_split(acks: Iterable[Ack]) -> list[Problem]:
+    """No server acknowledges writes both before and after one of another node. Timeline numbers may be used twice."""
+    seen = (PrimaryObservation(node=ack.node, started=ack.started, begun=ack.sent, ended=ack.at) for ack in acks)
+    return [
+        Problem("two-primaries", f"{one} and {other} both acknowledged writes for {seconds:.2f} s")
+        for one, other, seconds in _overlaps(seen)
+    ]
 
 
 def judge_overlap(observations: Iterable[PrimaryObservation]) -> list[Problem]:
-    """No two servers are out of recovery together for long. Only proven overlap counts, so load causes no alarm."""
-    certain: dict[tuple[str, str], tuple[float, float]] = {}
-    for observation in observations:
-        begin, end = certain.get((observation.node, observation.started), (observation.ended, observation.begun))
-        certain[observation.node, observation.started] = (min(begin, observation.ended), max(end, observation.begun))
-    found = []
-    for ((one, _), (begin, end)), ((other, _), (start, stop)) in combinations(certain.items(), 2):
-        together = min(end, stop) - max(begin, start)
-        if one != other and together > OVERLAP_SECONDS:
-            found.append(Problem("overlap", f"{one} and {other} were both out of recovery for {together:.2f} s"))
-    return found
+    """No two servers are out of recovery together for long."""
+    return [
+        Problem("two-primaries", f"{one} and {other} were both out of recovery for {seconds:.2f} s")
+        for one, other, seconds in _overlaps(observations)
+        if seconds > OVERLAP_SECONDS
+    ]
 
 
 def judge_copies(rows: Mapping[str, Set[int]], primary: str) -> list[Problem]:
     """Every standby has exactly the primary's rows."""
     return [
         Problem(
-            "diverged",
+            "unhealthy",
             f"{node} has {len(theirs - rows[primary])} rows that {primary} has not, "
             f"and lacks {len(rows[primary] - theirs)}",
         )
@@ -148,6 +118,19 @@ def judge_copies(rows: Mapping[str, Set[int]], primary: str) -> list[Problem]:
     ]
 
 
-def _covers(gap: Gap, lsn: Lsn, slack: int) -> bool:
-    """Whether a row that was inserted at `lsn` can lie within the gap."""
-    return gap.begin.position <= lsn.position + slack and (gap.end is None or lsn <= gap.end)
+def _overlaps(observations: Iterable[PrimaryObservation]) -> Iterator[tuple[str, str, float]]:
+    """Two nodes and the seconds for which both were primary. Only proven overlap counts, so load causes no alarm."""
+    certain: dict[tuple[str, str], tuple[float, float]] = {}
+    for observation in observations:
+        begin, end = certain.get((observation.node, observation.started), (observation.ended, observation.begun))
+        certain[observation.node, observation.started] = (min(begin, observation.ended), max(end, observation.begun))
+    for ((one, _), (begin, end)), ((other, _), (start, stop)) in combinations(certain.items(), 2):
+        if one != other and begin < stop and start < end:
+            yield one, other, max(min(end, stop) - max(begin, start), 0.0)
+
+
+def _gone(acks: Sequence[Ack]) -> str:
+    first = min(acks, key=lambda ack: ack.at)
+    return (
+        f"{len(acks)} rows are gone; the first: {first.number} of {first.node}, timeline {first.timeline}, {first.lsn}"
+    )

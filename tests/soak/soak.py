@@ -1,39 +1,36 @@
-"""Run one history from an empty directory to a verdict, and shrink it if it violates an invariant."""
+"""Run one history from an empty directory to a verdict, record it, and shrink it if it violates an invariant."""
 
 import json
+import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any
 
-from haop.cluster import Cluster
+import pytest
+
 from haop.errors import DeadlineExceeded, HaopError
-from haop.guard import process as guarding
-from haop.model.health import Health
 from haop.model.lsn import Lsn
-from haop.operations import status
-from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
-from tests.disks import small_disks
-from tests.soak import invariants, repair_hints
+from tests.conftest import SOAK
+from tests.soak import invariants
 from tests.soak.client import BULK_ROWS
-from tests.soak.histories import History, Kind, shorter
-from tests.soak.invariants import Ack, Gap, PrimaryObservation, Problem
+from tests.soak.histories import BATCH, History, drawn, named, shorter
+from tests.soak.invariants import Ack, PrimaryObservation, Problem
+from tests.soak.on_call import Operator
 from tests.soak.stage import Stage
-from tests.support import Quiet
 
-# Seconds of unchanged findings before the simulated operator follows their hints; shorter without a guard.
-_GUARD_SECONDS, _NO_GUARD_SECONDS, _LONGEST_SECONDS = 45.0, 8.0, 300.0
-_HEAVY_GUARD_SECONDS = 180.0  # the findings stay the same during a long rewind
-_COMMANDS = 4
-_SHRINKS = 6
+RESULTS = Path(os.environ.get("HAOP_SOAK_RESULTS", "soak.jsonl"))
+_WANTED = os.environ.get("HAOP_SOAK_HISTORY", "")
+_SHRINKS = int(os.environ.get("HAOP_SOAK_SHRINKS", "6" if SOAK and not _WANTED else "0"))
 _ROOT = Path(__file__).parents[2]
+
+Place = Callable[[History, Path], AbstractContextManager[Stage]]  # starts a history's cluster in a folder
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,13 +38,13 @@ class Outcome:
     """The result of one history."""
 
     history: History
+    events: tuple[str, ...]  # as they happened
     problems: tuple[Problem, ...]
     acknowledged: int
-    lost: int
-    gaps: tuple[Gap, ...]
-    healed: tuple[str, ...]  # commands that were run from haop's hints; empty if the cluster recovered by itself
+    lost: int | None  # None: there was no primary to ask
+    reports: tuple[str, ...]
+    commands: tuple[str, ...]  # of the operator; empty if the cluster recovered by itself
     seconds: float
-    log: tuple[str, ...]
 
     @property
     def verdict(self) -> str:
@@ -56,137 +53,145 @@ class Outcome:
 
     def line(self) -> str:
         """The line of the results file."""
-        history = self.history
+        configuration = ("seed", "runtime", "nodes", "durability", "major", "salvage", "fast_failover", "heavy", "kept")
         return json.dumps(
             {
-                "seed": history.seed,
-                "runtime": history.runtime,
-                "nodes": history.nodes,
-                "durability": history.durability,
-                "major": history.major,
-                "heavy": history.heavy,
-                "events": [str(event) for event in history.events],
-                "kept": history.kept,
-                "outcome": self.verdict,
-                "problems": [problem.message for problem in self.problems],
+                **{key: getattr(self.history, key) for key in configuration},
+                "events": self.events,
                 "acknowledged": self.acknowledged,
                 "lost": self.lost,
-                "told": [[str(gap.begin), str(gap.end) if gap.end else None] for gap in self.gaps],
-                "healed": self.healed,
+                "reported": self.reports,
+                "commands": self.commands,
+                "verdict": self.verdict,
+                "problems": [problem.message for problem in self.problems],
                 "seconds": round(self.seconds, 1),
                 "commit": _commit(),
             }
         )
 
 
-def run(history: History, *, calm: bool = False) -> Outcome:
-    """Run a history; with `calm`, wait for a healthy cluster after each event."""
-    parameters = {"max_standby_streaming_delay": "-1"} if history.has(Kind.HOLD) else {}
-    parameters |= {"shared_buffers": "128MB", "max_wal_size": "1GB"} if history.heavy else {}
+def wanted(*, hosts: bool, otherwise: str = "") -> list[History]:
+    """The histories of `HAOP_SOAK_HISTORY`; in `make soak` those after the last result; else those of `otherwise`."""
+    if _WANTED or not SOAK:
+        return named(_WANTED or otherwise, hosts=hosts)
+    first = 1 + max((line["seed"] for line in _lines(RESULTS) if (line["runtime"] == "hosts") == hosts), default=0)
+    count = int(os.environ.get("HAOP_SOAK_HISTORIES", BATCH))
+    return [drawn(seed, hosts=hosts) for seed in range(first, first + count)]
+
+
+def check(history: History, place: Place) -> None:
+    """Run a history and record its result; fail the test unless it held."""
+    outcome = _run(history, place)
+    if SOAK:
+        with RESULTS.open("a") as file:
+            file.write(outcome.line() + "\n")
+    if outcome.problems:
+        least = _shrunk(outcome, place)
+        repeat = f"{outcome.verdict}; HAOP_SOAK=1 HAOP_SOAK_HISTORY={least.history.name} repeats it:"
+        pytest.fail("\n".join([repeat, *least.events, *(each.message for each in least.problems)]), pytrace=False)
+
+
+def _run(history: History, place: Place) -> Outcome:
     begun = time.monotonic()
-    with support.folder() as folder, ExitStack() as opened:
-        cluster = support.make_project(
-            folder / "shop",
-            runtime=history.runtime,
-            nodes=history.nodes,
-            postgres=history.major,
-            durability=history.durability,
-            guard=True,
-            parameters=parameters,
-        )
-        if history.has(Kind.FULL_DISK):
-            names = [node.name for node in cluster.project.spec.nodes]
-            opened.enter_context(small_disks(cluster, names, folder))
-        else:
-            opened.callback(support.destroy, cluster)
-        up(cluster, Quiet())
-        return _Run(history, cluster, folder).outcome(begun, calm=calm)
+    with support.folder() as folder, place(history, folder) as stage, closing(stage):
+        try:
+            outcome = _Run(history, stage, folder).outcome(begun)
+        finally:
+            print(f"--- history {history.name}", *stage.log, sep="\n")
+        if outcome.problems or outcome.commands:
+            _print_diagnostics(stage)
+    print(outcome.line())
+    return outcome
 
 
-def shrunk(outcome: Outcome, note: Any = print) -> Outcome:
+def _shrunk(outcome: Outcome, place: Place) -> Outcome:
     """The shortest history found, within a limited number of runs, that violates the same invariant."""
-    tried = 0
-    while tried < _SHRINKS:
-        for history in shorter(outcome.history):
-            tried += 1
-            note(f"without one more: {history.name}")
-            if (again := run(history)).verdict == outcome.verdict:
-                outcome = again
-                break
-            if tried == _SHRINKS:
-                return outcome
-        else:
-            return outcome
+    untried = list(shorter(outcome.history))
+    for _ in range(_SHRINKS):
+        if untried and (again := _run(untried.pop(0), place)).verdict == outcome.verdict:
+            outcome, untried = again, list(shorter(again.history))
     return outcome
 
 
 class _Run:
     """The run of one history on a cluster that is up."""
 
-    def __init__(self, history: History, cluster: Cluster, folder: Path) -> None:
+    def __init__(self, history: History, stage: Stage, folder: Path) -> None:
         self._history = history
-        self._cluster = cluster
+        self._stage = stage
         self._folder = folder
-        self._stage = Stage(cluster, folder)
-        self._problems: list[Problem] = []
-        self._healed: list[str] = []
+        self._operator = Operator(stage)
 
-    def outcome(self, begun: float, *, calm: bool) -> Outcome:
-        """Play the events and check the invariants."""
-        self._make_tables()
+    def outcome(self, begun: float) -> Outcome:
+        """Play the events, call the operator, and check the invariants."""
+        history, operator = self._history, self._operator
+        self._execute("CREATE TABLE soak (id bigint PRIMARY KEY, pad text)", "CREATE TABLE report AS SELECT 1 AS one")
         with self._client("writers") as written, self._client("observer") as seen, self._heavy_writer():
-            self._await_writes(written)
-            for event in self._history.events:
+            assert _is_written(written), "no client can write before the first fault"
+            for event in history.events:
                 self._stage.play(event)
-                if calm:
-                    self._settle(written)
-            healthy = self._settle(written)
+            is_healthy = operator.repair()
+            # Status may have looked before the last fault showed, and a loss may be found only by the last repair.
+            is_healthy = is_healthy and (_is_written(written) or operator.repair()) and operator.repair()
+            problems = [] if is_healthy else [Problem("unhealthy", f"no hint is left: {operator.shown}")]
+            if is_healthy and not _is_written(written):
+                problems.append(Problem("unhealthy", "status is healthy, but no client can write"))
         acks = [Ack(**{**line, "lsn": Lsn.parse(line["lsn"])}) for line in _lines(written)]
-        gaps = self._gaps()
-        missing = self._judge_rows(acks, gaps) if healthy else []
-        self._problems += invariants.judge_split(acks)
-        self._problems += invariants.judge_overlap(PrimaryObservation(**line) for line in _lines(seen))
-        self._require_no_traceback()
-        if self._problems or self._healed:
-            self._log_diagnostics()
+        missing = None
+        if len(primaries := self._stage.primaries()) == 1 and (rows := self._rows(primaries[0])) is not None:
+            missing = invariants.lost(acks, rows)
+            problems += invariants.judge_loss(
+                missing,
+                reported_at=operator.reported_at,
+                accepted_at=operator.accepted_at,
+                strict=history.durability == "sync_strict",
+            )
+            problems += self._judge_copies(primaries[0]) if is_healthy else []
+        elif is_healthy:
+            problems.append(Problem("unhealthy", f"status is healthy, but the primaries are {primaries}"))
+        problems += invariants.judge_split(acks)
+        if not history.fast_failover:  # it cuts a silent primary off from its standbys, and does not wait for its end
+            problems += invariants.judge_overlap(PrimaryObservation(**line) for line in _lines(seen))
         return Outcome(
-            history=self._history,
-            problems=tuple(self._problems),
+            history=history,
+            events=tuple(self._stage.played),
+            problems=tuple(problems),
             acknowledged=len(acks),
-            lost=len(missing),
-            gaps=gaps,
-            healed=tuple(self._healed),
+            lost=None if missing is None else len(missing),
+            reports=tuple(operator.reports),
+            commands=tuple(operator.commands),
             seconds=time.monotonic() - begun,
-            log=tuple(self._stage.log),
         )
 
-    def _make_tables(self) -> None:
-        cluster = self._cluster
-        with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
-            link.execute("CREATE TABLE soak (id bigint PRIMARY KEY, pad text)")
-            link.execute("CREATE TABLE report AS SELECT 1 AS one")
+    def _execute(self, *statements: str) -> None:
+        """Run statements as the application, and wait for the standbys: whichever is promoted must have the tables."""
+        cluster = self._stage.cluster
+        primary = support.primary_of(cluster)
+        with support.connect(cluster, primary, cluster.accounts.application) as link:
+            for statement in statements:
+                link.execute(statement.encode())
+        self._await_replay(primary)
 
     @contextmanager
     def _heavy_writer(self) -> Iterator[None]:
         if not self._history.heavy:
             yield
             return
-        cluster = self._cluster
-        with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
-            link.execute("CREATE TABLE bulk (id int PRIMARY KEY, version bigint, pad text)")
-            fill = "INSERT INTO bulk SELECT id, 0, repeat(md5(id::text), 31) FROM generate_series(0, %s - 1) AS id"
-            link.execute(fill, [BULK_ROWS])
+        self._execute(
+            "CREATE TABLE bulk (id int PRIMARY KEY, version bigint, pad text)",
+            f"INSERT INTO bulk SELECT id, 0, repeat(md5(id::text), 31) FROM generate_series(0, {BULK_ROWS} - 1) AS id",
+        )
         with self._client("heavy") as updates:
-            wait_until(lambda: len(_lines(updates)) > 100, deadline=120, pause=0.2, waiting_for="100 MB of updates")
+            wait_until(lambda: len(_lines(updates)) > 20, deadline=120, pause=0.2, waiting_for="20 MB of updates")
             yield
-        self._stage.record(f"the heavy writer updated {sum(line['rows'] for line in _lines(updates))} rows")
 
     @contextmanager
     def _client(self, role: str) -> Iterator[Path]:
         """Run a client process for the duration of the context; yield the file with its observations."""
-        path, spec, login = self._folder / role, self._cluster.project.spec, self._cluster.accounts.application
-        parameters = {key: str(value) for key, value in login.parameters().items()}
-        config = {"ports": {node.name: node.port for node in spec.nodes}, "login": parameters}
+        path, cluster = self._folder / role, self._stage.cluster
+        login = {key: str(value) for key, value in cluster.accounts.application.parameters().items()}
+        endpoints = {name: cluster.runtime.endpoint(name) for name in self._stage.names}
+        config = {"addresses": {name: (each.host, each.port) for name, each in endpoints.items()}, "login": login}
         argv = (sys.executable, "-m", "tests.soak.client", role, str(path))
         with subprocess.Popen(argv, stdin=subprocess.PIPE, text=True, cwd=_ROOT) as process:
             assert process.stdin
@@ -199,148 +204,59 @@ class _Run:
                 process.stdin.close()
                 process.wait(30)
 
-    def _await_writes(self, written: Path) -> None:
-        """Wait until new rows are acknowledged."""
-        now = time.monotonic()
-        try:
-            wait_until(
-                lambda: sum(line["sent"] > now for line in _lines(written)) > 5,
-                deadline=60,
-                pause=0.2,
-                waiting_for="writes",
-            )
-        except DeadlineExceeded:
-            self._problems.append(Problem("no-writes", "no client can write though all is well"))
+    def _rows(self, node: str, query: str = "SELECT id FROM soak") -> set[int] | None:
+        rows = self._stage.ask(node, query)
+        return None if rows is None else {row[0] for row in rows}
 
-    def _settle(self, written: Path) -> bool:
-        """Clear all faults; return whether the cluster then becomes healthy."""
-        self._stage.clear_faults()
-        self._require_a_guard()
-        if not self._is_repaired():
-            return False
-        self._await_writes(written)
-        return True
-
-    def _is_repaired(self) -> bool:
-        """Whether the cluster becomes healthy, by itself or through the commands in haop's hints."""
-        if self._is_healthy():
-            return True
-        queue: list[tuple[str, ...]] = []
-        misled: list[str] = []
-        for _ in range(_COMMANDS):
-            _, shown = self._stage.status()
-            self._stage.record(f"status: {[(f['code'], f['message'], f['hint']) for f in shown.get('findings', [])]}")
-            queue = queue or repair_hints.from_findings(shown.get("findings", []), self._stage.names)
-            if not queue:
-                break
-            words = queue.pop(0)
-            code, printed = self._stage.command(*words)
-            self._healed.append(f"{' '.join(words)}: {code}")
-            if code == 0:
-                queue = []  # the command has changed the findings
-            else:
-                hints = repair_hints.commands(printed.partition("hint:")[2], self._stage.names)
-                queue = [*(command for command in hints if command != words), *queue]
-            misled += [f"{' '.join(words)}: {printed.strip().splitlines()[-2:]}"] if code == 1 else []
-            if self._is_healthy():
-                self._problems += [Problem("misled", f"what haop named does not help: {summary}") for summary in misled]
-                return True
-        code, shown = self._stage.status()
-        summary = "; ".join(f"{found['code']}: {found['message']}" for found in shown.get("findings", []))
-        self._problems.append(
-            Problem("unhealthy", f"status {code} after {self._healed or 'nothing to try'}: {summary}")
-        )
-        return False
-
-    def _is_healthy(self) -> bool:
-        """Wait until haop and the nodes both show a healthy cluster; return False if the findings stop changing."""
-        guarded = guarding.running_guard(self._cluster.project) is not None
-        guard_seconds = _HEAVY_GUARD_SECONDS if self._history.heavy else _GUARD_SECONDS
-        seconds = guard_seconds if guarded else _NO_GUARD_SECONDS
-        shown, since = "", time.monotonic()
-        until = since + _LONGEST_SECONDS
-        while (now := time.monotonic()) < until and now - since < seconds:
-            health, codes = self._health()
-            roles = [False, *[True] * (self._history.nodes - 1)]
-            if health is Health.HEALTHY and self._roles() == roles and self._stage.status()[0] == 0:
-                self._stage.record("healthy")
-                return True
-            if codes != shown:
-                shown, since = codes, now
-            time.sleep(0.5)
-        return False
-
-    def _health(self) -> tuple[Health | None, str]:
-        """The health and findings of `haop status`, without starting a process for each poll."""
-        try:
-            seen = status.observe(self._cluster)
-        except HaopError as error:
-            return None, error.message
-        return seen.health, str([(finding.code, finding.node) for finding in seen.findings])
-
-    def _roles(self) -> list[bool]:
-        roles = [self._stage.is_standby(name) for name in self._stage.names]
-        return sorted(role for role in roles if role is not None)
-
-    def _gaps(self) -> tuple[Gap, ...]:
-        """All WAL that haop reported as missing, in the audit trail or in command output."""
-        texts = [event.detail or "" for event in self._cluster.project.events()]
-        texts += [path.read_text(errors="replace") for path in self._stage.outputs]
-        return tuple(dict.fromkeys(gap for text in texts for gap in invariants.reported_gaps(text)))
-
-    def _judge_rows(self, acks: list[Ack], gaps: tuple[Gap, ...]) -> list[Ack]:
-        [primary] = self._stage.primaries()
-        self._await_replay(primary)
-        rows = {name: {row[0] for row in self._stage.ask(name, "SELECT id FROM soak")} for name in self._stage.names}
-        missing = invariants.lost(acks, rows[primary])
-        self._problems += invariants.judge_loss(missing, gaps, heavy=self._history.heavy)
-        self._problems += invariants.judge_copies(rows, primary)
+    def _judge_copies(self, primary: str) -> list[Problem]:
+        """In a healthy cluster all nodes have the same rows; the clients have stopped writing."""
+        queries = ["SELECT id FROM soak"]
         if self._history.heavy:  # a page that a rewind has missed has older versions
-            self._problems += invariants.judge_copies({name: self._versions(name) for name in rows}, primary)
-        return missing
-
-    def _versions(self, name: str) -> set[int]:
-        """A number for each row of the heavy writer's table, which changes with each of its updates."""
-        with support.connect(self._cluster, name, self._cluster.accounts.application) as link:
-            rows = link.execute("SELECT version * %s + id FROM bulk", [BULK_ROWS])
-            return {int(str(number)) for (number,) in rows}
+            queries.append(f"SELECT version * {BULK_ROWS} + id FROM bulk")
+        try:
+            self._await_replay(primary)
+        except DeadlineExceeded as error:
+            return [Problem("unhealthy", error.message)]
+        copies = ({name: self._rows(name, query) or set() for name in self._stage.names} for query in queries)
+        return [problem for rows in copies for problem in invariants.judge_copies(rows, primary)]
 
     def _await_replay(self, primary: str) -> None:
-        """Wait until every standby has replayed all WAL; the clients have stopped writing."""
-        [(end,)] = self._stage.ask(primary, "SELECT pg_current_wal_insert_lsn()::text")
-        for name in self._stage.names:
-            if name != primary:
-                reached = partial(self._stage.ask, name, f"SELECT 1 WHERE pg_last_wal_replay_lsn() >= '{end}'")
-                try:
-                    wait_until(reached, deadline=60, waiting_for=f"{name} to replay {end}")
-                except DeadlineExceeded as error:
-                    self._problems.append(Problem("stuck", error.message))
+        [(end,)] = support.sql(self._stage.cluster, primary, "SELECT pg_current_wal_flush_lsn()::text")
+        standbys = [name for name in self._stage.names if name != primary]
+        has_replayed = f"SELECT 1 WHERE pg_last_wal_replay_lsn() >= '{end}'"
+        wait_until(
+            lambda: all(self._stage.ask(name, has_replayed) for name in standbys),
+            deadline=60,
+            pause=0.1,
+            waiting_for=f"the standbys to replay {end}",
+        )
 
-    def _require_a_guard(self) -> None:
-        if self._stage.guard_untouched and guarding.running_guard(self._cluster.project) is None:
-            self._problems.append(Problem("guard", "the guard exited unexpectedly"))
 
-    def _require_no_traceback(self) -> None:
-        log = self._cluster.project.state / "guard" / "log"
-        for path in [*self._stage.outputs, *([log] if log.exists() else [])]:
-            if "Traceback (most recent call last)" in (text := path.read_text(errors="replace")):
-                self._problems.append(Problem("traceback", f"{path.name}: {text[text.index('Traceback') :][-1500:]}"))
+def _is_written(written: Path) -> bool:
+    """Whether new rows are acknowledged, after a wait."""
+    now = time.monotonic()
+    with suppress(DeadlineExceeded):
+        return wait_until(
+            lambda: sum(line["sent"] > now for line in _lines(written)) > 20, deadline=30, pause=0.3, waiting_for="rows"
+        )
+    return False
 
-    def _log_diagnostics(self) -> None:
-        """Add the audit trail, the guard's log and the command output to the log."""
-        self._stage.log += [str(event) for event in self._cluster.project.events()]
-        log = self._cluster.project.state / "guard" / "log"
-        self._stage.log += log.read_text(errors="replace").splitlines()[-60:] if log.exists() else []
-        for path in self._stage.outputs:
-            self._stage.log += path.read_text(errors="replace").splitlines()[-20:]
-        try:
-            support.print_logs(self._cluster)
-        except HaopError as error:
-            self._stage.record(f"no logs: {error.message}")
+
+def _print_diagnostics(stage: Stage) -> None:
+    """Print the audit trail, the output of the guard and of the commands, and the nodes' logs."""
+    project = stage.cluster.project
+    print("--- events", *(f"{e.at} {e.action} {e.outcome} {e.node} {e.detail}" for e in project.events()), sep="\n")
+    for path in (project.state / "guard" / "log", *stage.outputs):
+        if path.exists():
+            print(f"--- {path.name}", *path.read_text(errors="replace").splitlines()[-60:], sep="\n")
+    try:
+        support.print_logs(stage.cluster)
+    except HaopError as error:
+        print(f"no logs: {error.message}")
 
 
 def _lines(path: Path) -> list[dict[str, Any]]:
-    """The complete lines of a client's file."""
+    """The complete lines of a file of JSON lines."""
     if not path.exists():
         return []
     return [json.loads(line) for line in path.read_text().splitlines(keepends=True) if line.endswith("\n")]

@@ -1,285 +1,226 @@
-"""Inject the events of a history into real servers, and clear all faults at the end."""
+"""Inject the events of a history into real servers. `machine.py` and `hosts.py` have the faults of each place."""
 
 import json
-import os
-import signal
+import random
+import shutil
 import subprocess
 import sys
+import threading
 import time
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, ClassVar
 
 import psycopg
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.guard import process
-from haop.model.service import State
 from haop.postgres.connection import Login, connected
-from haop.runtimes.local.runtime import LocalRuntime
-from haop.system.waiting import wait_until
-from tests import support
-from tests.compose import stacks
-from tests.disks import fill, remove_filler
-from tests.soak import damage
-from tests.soak.client import TimeoutConnection
-from tests.soak.histories import Event, Kind
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from tests.soak import steps
+from tests.soak.histories import Event, History, Kind, Role, Step, Until
+from tests.soak.steps import Disk
 
 _COMMAND_SECONDS = 300.0
-_REPLACED_SECONDS = 30.0
-_FULL_SECONDS = 8.0
+_LOOK_SECONDS = 0.004
+# An earlier fault may have made a fault, or its end, impossible.
+_IMPOSSIBLE = (HaopError, psycopg.Error, OSError)
+
+End = Callable[[], object]
+Fault = Callable[[str], End | None]  # takes a node; a fault that lasts returns what ends it
 
 
 class Stage:
-    """A cluster and the faults injected into it."""
+    """A cluster that is up, and the faults injected into it."""
 
-    def __init__(self, cluster: Cluster, where: Path) -> None:
+    # In seconds: how long a step is awaited, and how long a fault lasts at most.
+    step_seconds: ClassVar[float]
+    fault_seconds: ClassVar[float]
+    # How long an operator leaves a new state to the guard or to Patroni.
+    patience_seconds: ClassVar[float]
+
+    def __init__(self, history: History, cluster: Cluster, where: Path, data: Mapping[str, Path]) -> None:
+        """`data` has each node's data directory, as a path of this machine."""
         self.cluster = cluster
-        self.names = [node.name for node in cluster.project.spec.nodes]
-        self.log: list[str] = []  # one line per event
+        self.names = list(data)
+        self.played: list[str] = []  # the events, with their nodes
+        self.log: list[str] = []
         self.outputs: list[Path] = []  # files with the output of commands
-        self.guard_untouched = True
         self._where = where
+        self._data = data
+        self._random = random.Random(history.seed)
         self._begun = time.monotonic()
-        self._primary = self.names[0]
-        self._full: set[str] = set()
-        self._strays: list[str] = []
-        self._reports: list[TimeoutConnection] = []
-        self._frozen_guards: list[int] = []
-        self._running: list[tuple[str, subprocess.Popen[bytes]]] = []
-        self._acts: dict[Kind, Callable[[str, float], object]] = {
-            Kind.KILL: self._kill,
-            Kind.STOP: self._stop,
-            Kind.FREEZE: self._freeze,
-            Kind.THAW: self._thaw,
-            Kind.PARTITION: self._partition,
-            Kind.FULL_DISK: self._full_disk,
-            Kind.DAMAGE: self._damage,
-            Kind.HAND_RESTART: self._hand_restart,
-            Kind.HAND_START: self._hand_start,
-            Kind.GUARD_KILL: self._guard_kill,
-            Kind.GUARD_FREEZE: self._guard_freeze,
-            Kind.HOLD: self._hold,
-            Kind.DOUBLE: self._double,
-            Kind.FAILOVER: lambda *_: self.spawn("failover", "--yes"),
-            Kind.UP: lambda *_: self.spawn("up", "--yes"),
-            Kind.SWITCHOVER: lambda *_: self.spawn("switchover", "--yes"),
-            Kind.RESTART: lambda node, _: self.spawn("restart", node, "--yes"),
-        }
+        self._disks = self._read_disks()
+        self._primary = next(name for name, disk in self._disks.items() if not disk.is_standby)
+        self._lagging: set[str] = set()
+        self._lasting: list[tuple[float | Until, threading.Event, threading.Thread]] = []
+        self._running: list[subprocess.Popen[bytes]] = []
 
     def play(self, event: Event) -> None:
-        """Inject an event on the node that currently has its role, then wait for the event's pause."""
-        node = self._node_with_role(event.on)
-        self.record(f"{event.kind} {node}".strip())
+        """Wait for the event's step, then inject its fault. No earlier fault is ended for it."""
+        when, repaired = self._await(event)
+        nodes = self._targets(event.on, repaired)
+        kind = event.kind
+        if kind in {Kind.LOSE_DISK, Kind.HOST_LOST} and not self._has_another_copy(nodes[0]):
+            kind = Kind.KILL
+        told = f"{when}: {kind} {' '.join(nodes)}".strip() + (f" ({event.on})" if event.on else "")
+        self.record(told)
         try:
-            self._acts[event.kind](node, event.pause)
-        except (HaopError, psycopg.Error, OSError) as error:  # an earlier fault may have made this event impossible
-            self.record(f"{event.kind} came to nothing: {str(error).splitlines()[0] if str(error) else error!r}")
-        if event.kind is not Kind.DOUBLE:
-            time.sleep(event.pause)
+            for node in nodes:
+                if end := self._faults()[kind](node):
+                    self._end_later(f"{kind} {node}", end, event.lasts)
+        except _IMPOSSIBLE as error:
+            told += ", which came to nothing"
+            self.record(f"{kind} came to nothing: {error!r}")
+        self._lagging |= set(nodes) if kind in {Kind.LAG, Kind.CUT, Kind.HOLD} else set()
+        self.played.append(told)
 
-    def clear_faults(self) -> None:
-        """Undo all freezes, partitions and full disks, and wait for all commands to exit."""
-        self._thaw("", 0)
-        for stray in self._strays:
-            stacks.try_docker("rm", "--force", stray)
-        for report in self._reports:
-            report.close()
-        for node in sorted(self._full):
-            remove_filler(self.cluster, node)
-        for label, command in self._running:
-            try:
-                self.record(f"haop {label}: {command.wait(_COMMAND_SECONDS)}")
-            except subprocess.TimeoutExpired:
-                command.kill()
-                command.wait()
-                self.record(f"haop {label}: no end in {_COMMAND_SECONDS:g} s")
-        self._full.clear()
-        for done in (self._strays, self._reports, self._running):
-            done.clear()
+    def look(self) -> list[tuple[Step, str]]:
+        """The steps that have begun since the last look, and their nodes."""
+        before, self._disks = self._disks, self._read_disks()
+        found = [(step, name) for name in self.names for step in steps.between(before[name], self._disks[name])]
+        for step, name in found:
+            self.record(f"{name}: {step}")
+            if step is Step.PROMOTED:
+                self._primary = name
+                for lasts, is_over, _ in self._lasting:
+                    if lasts is Until.REPLACED:
+                        is_over.set()
+        return found
 
-    def spawn(self, *arguments: str) -> "subprocess.Popen[bytes]":
+    def end_faults(self) -> bool:
+        """End the faults that still last, in any order; whether there was one. This repairs nothing."""
+        lasting = [(is_over, thread) for _, is_over, thread in self._lasting if thread.is_alive()]
+        for is_over, thread in self._random.sample(lasting, len(lasting)):
+            is_over.set()
+            thread.join()
+        return bool(lasting)
+
+    def close(self) -> None:
+        """Leave no command and no fault behind."""
+        self._kill_commands()
+        self.end_faults()
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a command that an event has started is still running."""
+        return any(command.poll() is None for command in self._running)
+
+    def spawn(self, *arguments: str) -> None:
         """Start a haop command in the background."""
-        label = " ".join(arguments)
         output = self._where / f"command-{len(self.outputs)}"
         self.outputs.append(output)
         with output.open("wb") as file:
-            file.write(f"$ haop {label}\n".encode())
+            file.write(f"$ haop {' '.join(arguments)}\n".encode())
             file.flush()
-            command = subprocess.Popen(
-                (sys.executable, "-m", "haop", "-C", str(self.cluster.project.root), *arguments),
-                stdin=subprocess.DEVNULL,
-                stdout=file,
-                stderr=file,
-            )
-        self._running.append((label, command))
-        return command
+            command = subprocess.Popen(self._argv(*arguments), stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+        self._running.append(command)
 
     def command(self, *arguments: str) -> tuple[int, str]:
-        """Run a haop command; return its exit code (-1 after a timeout) and its output."""
-        command = self.spawn(*arguments)
-        self._running.pop()
-        try:
-            code = command.wait(_COMMAND_SECONDS)
-        except subprocess.TimeoutExpired:
-            command.kill()
-            command.wait()
-            code = -1
-        self.record(f"haop {' '.join(arguments)}: {code}")
-        return code, self.outputs[-1].read_text(errors="replace")
+        """Run a haop command; return its exit code (-9 after a timeout) and its output."""
+        self.spawn(*arguments)
+        command = self._running.pop()
+        with suppress(subprocess.TimeoutExpired):
+            command.wait(_COMMAND_SECONDS)
+        command.kill()
+        self.record(f"haop {' '.join(arguments)}: {command.wait()}")
+        return command.returncode, self.outputs[-1].read_text(errors="replace")
 
     def status(self) -> tuple[int, dict[str, Any]]:
-        """Return the exit code and the document of `haop status --json`."""
-        argv = (sys.executable, "-m", "haop", "-C", str(self.cluster.project.root), "status", "--json")
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False, stdin=subprocess.DEVNULL)
-        if not done.stdout.strip():
-            output = self._where / f"command-{len(self.outputs)}"
-            output.write_text(f"$ haop status --json\n{done.stderr}")
-            self.outputs.append(output)
-            return done.returncode, {}
-        found: dict[str, Any] = json.loads(done.stdout)
-        return done.returncode, found
+        """The exit code and the document of `haop status --json`."""
+        argv = self._argv("status", "--json")
+        done = subprocess.run(argv, capture_output=True, text=True, timeout=120, check=False, stdin=subprocess.DEVNULL)
+        return done.returncode, json.loads(done.stdout) if done.stdout.strip() else {"error": done.stderr}
 
     def primaries(self) -> list[str]:
         """The nodes that answer and are out of recovery."""
-        return [name for name in self.names if self.is_standby(name) is False]
+        return [name for name in self.names if self.ask(name, "SELECT pg_is_in_recovery()") == [(False,)]]
 
-    def is_standby(self, name: str) -> bool | None:
-        """The result of pg_is_in_recovery(), or None if the node does not answer."""
-        rows = self.ask(name, "SELECT pg_is_in_recovery()")
-        return bool(rows[0][0]) if rows else None
-
-    def ask(self, name: str, statement: str) -> list[tuple[Any, ...]]:
-        """Query a node as the application; return no rows if the node does not answer."""
+    def ask(self, name: str, statement: str) -> list[tuple[Any, ...]] | None:
+        """Query a node as the application; None if the node does not answer."""
         spec, login = self.cluster.project.spec, self.cluster.accounts.application
         where = Login(user=login.user, password=login.password, database=spec.database, ca=login.ca)
         try:
-            with connected(self.cluster.runtime.endpoint(name), where) as link:
+            with connected(self.cluster.runtime.endpoint(name), where, answer_seconds=30) as link:
                 return link.execute(statement.encode()).fetchall()
         except (HaopError, psycopg.Error):
-            return []
+            return None
 
     def record(self, text: str) -> None:
         """Add a line with a timestamp to the log."""
         self.log.append(f"{time.monotonic() - self._begun:7.2f} {text}")
 
-    def _node_with_role(self, role: str) -> str:
-        if not role:
-            return ""
-        if found := self.primaries():
-            self._primary = found[0]
-        if role == "primary":
-            return self._primary
-        others = [name for name in self.names if name != self._primary]
-        return next((name for name in others if self.is_standby(name)), others[0])
+    def _faults(self) -> dict[Kind, Fault]:
+        return {
+            Kind.SWITCHOVER: lambda _: self.spawn("switchover", "--yes"),
+            Kind.RESTART: lambda node: self.spawn("restart", node, "--yes"),
+        }
 
-    def _kill(self, node: str, _: float) -> None:
-        self.cluster.runtime.kill(node)
+    def _read_disks(self) -> dict[str, Disk]:
+        return {name: steps.read(data) for name, data in self._data.items()}
 
-    def _stop(self, node: str, _: float) -> None:
-        if isinstance(self.cluster.runtime, LocalRuntime):
-            support.run_shell_on_node(self.cluster, node, 'kill -INT "$(head -n 1 "$PGDATA/postmaster.pid")"')
-        else:
-            stacks.try_docker("stop", stacks.container(self.cluster, node))
+    def _await(self, event: Event) -> tuple[str, str | None]:
+        """Wait for the event's moment; return it in words, and the node on which its step was observed."""
+        if not event.at:
+            time.sleep(event.pause)
+            self.look()
+            return f"after {event.pause:g} s", None
+        until = time.monotonic() + self.step_seconds
+        while time.monotonic() < until:
+            for step, name in self.look():
+                if event.at in {step, Step.ANY}:
+                    return f"at {step} {name}", name
+            time.sleep(_LOOK_SECONDS)
+        return f"missed {event.at}", None
 
-    def _freeze(self, node: str, _: float) -> None:
-        self.cluster.runtime.pause(node)
+    def _targets(self, role: Role, repaired: str | None) -> list[str]:
+        standbys = [name for name in self.names if name != self._primary]
+        self._random.shuffle(standbys)
+        standbys.sort(key=lambda name: (name == repaired, not self._disks[name].is_standby, name in self._lagging))
+        return {
+            Role.PRIMARY: [self._primary],
+            Role.STANDBY: standbys[:1],
+            Role.STANDBYS: standbys,
+            Role.REPAIRED: [repaired or standbys[0]],
+            Role.NONE: [""],
+        }[role]
 
-    def _thaw(self, _node: str, _: float) -> None:
-        runtime = self.cluster.runtime
-        for name in self.names:
-            if runtime.state(name).state is State.PAUSED:
-                runtime.resume(name)
-            runtime.reconnect(name)
-        for pid in self._frozen_guards:
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
+    def _has_another_copy(self, node: str) -> bool:
+        return any(disk.is_a_copy for name, disk in self._disks.items() if name != node)
 
-    def _partition(self, node: str, _: float) -> None:
-        self.cluster.runtime.cut(node)
+    def _end_later(self, label: str, end: End, lasts: float | Until) -> None:
+        """End a fault at its own time, whatever happens to the cluster meanwhile."""
+        is_over = threading.Event()
 
-    def _full_disk(self, node: str, _: float) -> None:
-        self._full.add(node)
-        fill(self.cluster, node)
-        until = time.monotonic() + _FULL_SECONDS
-        with suppress(HaopError, psycopg.Error):  # each call needs another segment, until the disk is full
-            while node in self.primaries() and time.monotonic() < until:
-                support.sql(self.cluster, node, "SELECT pg_logical_emit_message(false, 'soak', 'x'), pg_switch_wal()")
+        def wait_and_end() -> None:
+            is_over.wait(self.fault_seconds if isinstance(lasts, Until) else lasts)
+            self.record(f"end of {label}")
+            try:
+                end()
+            except _IMPOSSIBLE as error:
+                self.record(f"the end of {label} came to nothing: {error!r}")
 
-    def _damage(self, node: str, _: float) -> None:
-        self.command("guard", "pause", "--why", "soak")
+        thread = threading.Thread(target=wait_and_end)
+        self._lasting.append((lasts, is_over, thread))
+        thread.start()
+
+    def _lose_data(self, node: str, kill: End) -> None:
+        """Move the files away before the kill: the repair starts at once, and must not find them."""
+        data = self._data[node]
+        lost = data.with_name("lost")
+        lost.mkdir()
         try:
-            self.record(damage.damage(self.cluster, node))
+            for path in sorted(data.parent.glob(f"{data.name}*")):
+                with suppress(FileNotFoundError):
+                    path.rename(lost / path.name)
+            kill()
         finally:
-            self.command("guard", "resume")
+            shutil.rmtree(lost, ignore_errors=True)
 
-    def _hand_restart(self, node: str, _: float) -> None:
-        if isinstance(self.cluster.runtime, LocalRuntime):
-            support.run_shell_on_node(self.cluster, node, 'pg_ctl restart -w -t 20 -m fast -l "$PGDATA.hand.log"')
-        else:
-            stacks.docker("restart", stacks.container(self.cluster, node))
+    def _kill_commands(self) -> None:
+        for command in self._running:
+            command.kill()
+            command.wait()
 
-    def _hand_start(self, node: str, _: float) -> None:
-        """Fail over by hand, then start the fenced node by hand while the guard is still paused."""
-        self.command("guard", "pause", "--why", "soak")
-        try:
-            self.cluster.runtime.kill(node)
-            self.command("failover", "--yes")
-            if isinstance(self.cluster.runtime, LocalRuntime):
-                support.run_shell_on_node(
-                    self.cluster,
-                    node,
-                    'rm -f "$PGDATA/postmaster.pid"; options=$(sed "s/^[^ ]* //" "$PGDATA/postmaster.opts"); '
-                    'pg_ctl start -w -t 20 -l "$PGDATA.hand.log" -o "$options"',
-                )
-            else:
-                self._strays.append(damage.run_volume(self.cluster, node))
-            time.sleep(2)
-        finally:
-            self.command("guard", "resume")
-
-    def _guard_kill(self, _node: str, _: float) -> None:
-        self._signal_guard(signal.SIGKILL)
-
-    def _guard_freeze(self, _node: str, _: float) -> None:
-        if pid := self._signal_guard(signal.SIGSTOP):
-            self._frozen_guards.append(pid)
-
-    def _signal_guard(self, number: signal.Signals) -> int | None:
-        self.guard_untouched = False
-        if there := process.running_guard(self.cluster.project):
-            os.kill(there.pid, number)
-            return there.pid
-        return None
-
-    def _hold(self, node: str, _: float) -> None:
-        """Read a table on the standby and alter it on the primary, so that replay waits for the reader's lock."""
-        report = self._connect(node)
-        self._reports.append(report)
-        report.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
-        report.execute("SELECT count(*) FROM report")
-        with self._connect(self._primary) as link:
-            link.execute(f"ALTER TABLE report ADD COLUMN c{time.monotonic_ns()} int")
-
-    def _connect(self, node: str) -> TimeoutConnection:
-        """Connect as the application, with a timeout: the query of an earlier event may block this one."""
-        endpoint, login = self.cluster.runtime.endpoint(node), self.cluster.accounts.application
-        return TimeoutConnection.connect(
-            host=endpoint.host, port=endpoint.port, autocommit=True, connect_timeout=2, **login.parameters()
-        )
-
-    def _double(self, node: str, pause: float) -> None:
-        self.cluster.runtime.kill(node)
-
-        def replaced() -> str | None:
-            return next((name for name in self.primaries() if name != node), None)
-
-        second = wait_until(replaced, deadline=_REPLACED_SECONDS, pause=0.05, waiting_for=f"{node} to be replaced")
-        time.sleep(min(pause, 2.0))
-        self.cluster.runtime.kill(second)
-        self.record(f"kill {second}")
-        self._primary = second
+    def _argv(self, *arguments: str) -> tuple[str, ...]:
+        return (sys.executable, "-m", "haop", "-C", str(self.cluster.project.root), *arguments)
