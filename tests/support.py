@@ -24,12 +24,13 @@ from haop.guard import process
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.health import Health
+from haop.model.promotion import Accept
 from haop.operations import status
 from haop.operations.init import InitOptions, initialise
 from haop.operations.up import up
 from haop.postgres.binaries import installation, installations
 from haop.postgres.connection import Login, connected
-from haop.project import load
+from haop.project import load, losses
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.runtimes.local import data, preflight
@@ -403,8 +404,11 @@ def streaming(cluster: Cluster) -> StreamingEngine:
 
 
 def promote_without_salvage(cluster: Cluster) -> Promotion:
-    """Fail over, and leave the WAL that only the dead primary has on its disk."""
-    return Failover(streaming(cluster), None, PromotionPolicy(salvage=False)).run(NO_PROGRESS, ignore_event)
+    """Fail over, and leave the WAL that only the dead primary has on its disk, and acknowledge that loss."""
+    policy = PromotionPolicy(salvage=False, accept=Accept.LOSS)
+    done = Failover(streaming(cluster), None, policy).run(NO_PROGRESS, ignore_event)
+    losses.forget(cluster.project)
+    return done
 
 
 def primary_of(cluster: Cluster) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Protocol, TypeAlias, TypeVar, runtime_checkable
 
@@ -298,13 +298,13 @@ class GuardOperations(Protocol):
     def fail_over(
         self, note: EventCallback, *, silent: frozenset[str], certain: bool, flushed: tuple[str, int, Lsn] | None = None
     ) -> "Promotion":
-        """Fence, salvage, promote. Unless `certain`, promote only a standby that has all WAL after the salvage.
+        """Fence, salvage, promote. Unless `certain`, promote only a standby that has all acknowledged writes.
 
         `flushed` is the primary, its timeline and the end of its WAL, as last seen.
         """
 
-    def reinstate(self) -> tuple[str, ...]:
-        """Reinstate the fenced primary, if there is certainly no other. Returns the nodes that were fenced."""
+    def reinstate(self) -> str:
+        """Reinstate the fenced primary, if there is certainly no other. Returns it."""
 
     def start_rejoin(self, node: str) -> str | None:
         """Start a node, or begin its rejoin. Returns what was started; None if nothing was necessary."""
@@ -348,14 +348,15 @@ class Promotion:
     ready_sooner: str | None = (
         None  # a standby with less to replay: promoted instead if the salvage gives it the same WAL
     )
-    reinstated: bool = False  # a former primary, reinstated without the writes of later primaries
+    reinstated: bool = False  # a former primary; unless `confirmed`, without the writes of later primaries
     without: tuple[str, ...] = ()  # abandoned hosts; they must not start again with their data
-    confirmed: bool = False  # every acknowledged commit had waited for that node
+    confirmed: bool = False  # that node has every acknowledged commit
+    candidates: Mapping[str, str] = field(default_factory=dict)  # what each node has; read only if writes may be lost
 
     def __str__(self) -> str:
         """What was done, for the audit trail."""
         if self.reinstated:
-            return f"{self.node} is primary again; the writes of later primaries are lost"
+            return f"{self.node} is primary again{'' if self.confirmed else '; the writes of later primaries are lost'}"
         before = f"fenced {', '.join(self.fence)}; " if self.fence else ""
         before += f"gave up {', '.join(self.without)}; " if self.without else ""
         return f"{before}promoted {self.node}" + "".join(f"; {each}" for each in self.salvage_summaries)
@@ -369,21 +370,27 @@ class Promotion:
     def loss(self) -> str:
         """A phrase that completes "Lost: "."""
         if self.reinstated:
-            return f"the commits of the primaries after {self.node}"
-        if complete := next((each for each in self.salvaged if each.complete), None):
+            return (
+                f"nothing; {self.node} was the last primary"
+                if self.confirmed
+                else f"the commits of the primaries after {self.node}"
+            )
+        if self.confirmed and (complete := next((each for each in self.salvaged if each.complete), None)):
             return f"nothing; {self.node} has all WAL of {complete.node}"
         if self.confirmed:
-            return f"nothing; commits waited for {self.node}"
+            return f"nothing; {self.node} has all that the standbys confirmed"
         if gap := next((each for each in self.salvaged if each.missing_bytes), None):
             return f"the commits in {size(gap.missing_bytes or 0)} of WAL, {gap.reached} to {gap.end}"
-        why = self.salvaged[0].trouble if self.salvaged else "the WAL of the old primary was not read"
+        troubles = (each.trouble for each in self.salvaged if each.trouble)
+        why = next(troubles, "the WAL of the last primary was not read")
         return f"possibly the last commits: {why}"
 
     @property
     def salvage_summaries(self) -> tuple[str, ...]:
         """The summaries of the salvages; only of the complete ones, if there are any."""
         complete = tuple(each.summary for each in self.salvaged if each.complete)
-        return complete or tuple(each.summary for each in self.salvaged)
+        safe = "; no acknowledged write is among it" if self.confirmed else ""
+        return complete or tuple(each.summary + safe for each in self.salvaged)
 
     @property
     def salvaged_bytes(self) -> int:

@@ -85,6 +85,7 @@ class Actions:
             service.intruder,
             files.upstream,
             files.needs_lost_wal,
+            has_standby_data=files.role is Role.STANDBY and not service.needs_rebuild,
         )
 
     def fail_over(
@@ -168,15 +169,15 @@ class Actions:
     def reinstate(self, why: str) -> None:
         """Make the fenced primary the primary again, if there is certainly no other one."""
         started_at = time.monotonic()
-        fenced = self._operations.reinstate()
+        node = self._operations.reinstate()
         loss = "nothing, unless the WAL of the old primary is damaged"
         kept = self._cluster.engine.save_discarded_wal()  # stores the loss, if the node recovered without some WAL
         with suppress(HaopError, OSError):
-            known = [each.extent for each in losses.read(self._cluster.project) if each.node in fenced]
-            loss = "; ".join(known) or (loss if kept else f"nothing; {', '.join(fenced)} has recovered its own WAL")
+            known = [each.extent for each in losses.read(self._cluster.project) if each.node == node]
+            loss = "; ".join(known) or (loss if kept else f"nothing; {node} has recovered its own WAL")
         if kept:
-            self._record("guard kept WAL", "done", ", ".join(fenced), kept, started_at)
-        self._record("guard reinstate", "done", ", ".join(fenced), why, started_at, loss=loss)
+            self._record("guard kept WAL", "done", node, kept, started_at)
+        self._record("guard reinstate", "done", node, why, started_at, loss=loss)
 
     def sync_check_is_due(self, state: str, unconfirmed: Mapping[str, float], now: float) -> bool:
         """Whether a check is due: the sync state changed, a standby stopped confirming, or the interval has passed."""

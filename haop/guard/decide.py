@@ -9,7 +9,7 @@ Invariants, checked by `decide` itself for every decision that it makes:
        in which the guard itself was running, or has refused as many new connections, or has crashed CRASHES times
        within a minute.
     3. Never without a candidate: a failover needs a standby that answers now. `candidate_verified` says that this
-       standby streamed until the primary failed; else it may be promoted only if salvage is complete.
+       standby streamed until the primary failed; else it may be promoted only if it has all acknowledged writes.
     4. One thing at a time: there is at most one decision, and a failover comes first, except for invariant 1.
     5. A fenced node is never taken for the primary, whatever it answers.
 
@@ -59,7 +59,7 @@ class FailOver:
     what: ClassVar[str] = "failover"  # the action's name in the audit trail, as in the other decisions
     old: str | None  # the failed primary; None: it is fenced already, and no standby was promoted
     why: str
-    candidate_verified: bool  # a standby streamed until the failure; else promote only if salvage is complete
+    candidate_verified: bool  # a standby streamed until the failure; else no loss is accepted, even with async
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,12 +175,12 @@ def _replace_primary(view: View, primary: Node, why: str, now: float) -> Decisio
     """Promote a standby that streamed; else restart the primary; else promote one that salvage can complete."""
     answering, streamed = candidates(view, primary, now)
     if streamed:
-        return _failover(view, primary.name, why, now, candidate_verified=True)
+        return _failover(view, primary, why, now, candidate_verified=True)
     exists = primary.inspection is None or primary.inspection.state is not State.ABSENT
     if primary.down and exists and not (answering and len(_recent(primary.attempts, now)) >= _RESTART_ATTEMPTS):
         return _repair(primary, f"{why}; no streaming standby to promote", now)
     if answering and (primary.down or now - primary.answered > UNKNOWN_SECONDS):
-        return _failover(view, primary.name, why, now, candidate_verified=False)
+        return _failover(view, primary, why, now, candidate_verified=False)
     return _start_standby(view, now, other_than=primary)
 
 
@@ -205,7 +205,9 @@ def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision |
     """The former primary is fenced: complete the failover that was begun; if that fails, reinstate the primary."""
     names = ", ".join(node.name for node in fenced)
     # A node that waits for a primary to follow is no reason to leave the former primary fenced.
-    dead = bool(fenced) and all(node.down or (node.inspection and node.inspection.rejoining) for node in fenced)
+    dead = any(node.inspection and node.inspection.has_primary_data for node in fenced) and all(
+        node.down or (node.inspection and node.inspection.rejoining) for node in fenced
+    )
     if fenced and candidates(view, None, now)[0]:
         failures = len(_recent(view.failures, now))
         if dead and failures % (_PROMOTION_ATTEMPTS + 1) == _PROMOTION_ATTEMPTS and not _in_backoff(view.failures, now):
@@ -225,12 +227,12 @@ def _start_primary(view: View, primary: Node, now: float) -> Decision | None:
     answering, _ = candidates(view, None, now)
     if primary.down:
         if answering and len(_recent(primary.attempts, now)) >= _RESTART_ATTEMPTS:
-            return _failover(view, primary.name, "does not start", now, candidate_verified=False)
+            return _failover(view, primary, "does not start", now, candidate_verified=False)
         return _repair(primary, "not running, and there is no primary", now)
     silent = now - max(view.began, view.watched_since)
     if answering and len(primary.misses) >= MISSES and silent > UNKNOWN_SECONDS and not _starting(primary):
         why = f"no answer for {silent:.0f} s ({primary.misses[-1].why})"
-        return _failover(view, primary.name, why, now, candidate_verified=False)
+        return _failover(view, primary, why, now, candidate_verified=False)
     return _start_standby(view, now, other_than=primary)
 
 
@@ -268,26 +270,22 @@ def _why_stuck(node: Node) -> str:
 
 
 def _start_standby(view: View, now: float, other_than: Node | None = None) -> Repair | None:
-    """Start a stopped standby, to get a candidate for promotion."""
+    """Start a standby that is stopped, or that waits for a primary to rejoin: it may have the last writes."""
+    is_primary_gone = other_than is None or other_than.down
     for node in view.nodes.values():
-        if (
-            node is other_than
-            or not node.down
-            or not node.inspection
-            or node.inspection.fenced
-            or node.inspection.has_primary_data
-        ):
+        if node is other_than or not node.inspection or not node.inspection.has_standby_data:
             continue
-        if node.inspection.state is State.STOPPED and (decision := _repair(node, "no standby is running", now)):
+        waits = is_primary_gone and node.inspection.rejoining and now - node.answered > _ANSWERS_SECONDS
+        if (node.down or waits) and (decision := _repair(node, "not running, and there is no primary", now)):
             return decision
     return None
 
 
-def _failover(view: View, old: str | None, why: str, now: float, *, candidate_verified: bool) -> FailOver | None:
-    """A failover, or None during the backoff after a failed one."""
-    if _in_backoff(view.failures, now):
-        return None
-    return FailOver(old, why, candidate_verified)
+def _failover(view: View, old: Node | None, why: str, now: float, *, candidate_verified: bool) -> Decision | None:
+    """A failover. After a failed one, start the other standbys, and try again when one is back or after a backoff."""
+    if _in_backoff(view.failures, now) and all(node.returned <= view.failures[-1] for node in view.nodes.values()):
+        return _start_standby(view, now, other_than=old)
+    return FailOver(old.name if old else None, why, candidate_verified)
 
 
 def _repair(node: Node, why: str, now: float) -> Repair | None:

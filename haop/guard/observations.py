@@ -69,6 +69,7 @@ class Inspection:
     intruder: str | None = None  # the process or container that serves its data although it is fenced
     follows: str | None = None  # its upstream, if it runs as a standby and refuses connections
     waits_for_lost_wal: bool = False  # its upstream is the primary, which seems to have lost the WAL that it needs
+    has_standby_data: bool = False  # its data would start as a standby
 
 
 @dataclass(frozen=True, slots=True)

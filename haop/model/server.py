@@ -7,6 +7,8 @@ from enum import StrEnum
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 
+_AWAITS_WAL = {"RecoveryRetrieveRetryInterval", "RecoveryWalStream"}
+
 
 class Role(StrEnum):
     PRIMARY = "primary"
@@ -93,6 +95,11 @@ class Server:
     def wal_end(self) -> Lsn:
         """The end of the WAL that this server has, replayed or only received."""
         return max(self.lsn, self.received_lsn or self.lsn)
+
+    @property
+    def knows_wal_end(self) -> bool:
+        """Whether `wal_end` is final. After a start a standby answers while it still replays the WAL on its disk."""
+        return self.received_lsn is not None or self.replay_wait_event in _AWAITS_WAL
 
     @property
     def sync_standbys(self) -> frozenset[str]:

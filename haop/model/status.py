@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import TypeAlias
 
 from haop.errors import Degraded, HaopError, NoPrimary
+from haop.model.history import History, order
 from haop.model.lsn import Lsn
 from haop.model.server import Fork, Role, Sender, Server, Slot
 from haop.model.service import Endpoint, ServiceState
@@ -79,8 +80,9 @@ class ClusterStatus:
 
     @property
     def primaries(self) -> tuple[Reachable, ...]:
-        """The nodes that accept writes and are not fenced. More than one is a split brain."""
-        return self._of(Role.PRIMARY)
+        """The nodes that accept writes and are not fenced, the most advanced first. More than one is a split brain."""
+        nodes = {node.name: node for node in self._of(Role.PRIMARY)}
+        return tuple(nodes[name] for name in order({name: History.of(node.server) for name, node in nodes.items()}))
 
     @property
     def standbys(self) -> tuple[Reachable, ...]:
@@ -210,23 +212,8 @@ class ClusterStatus:
 
 
 def have_unrelated_timelines(one: Server, other: Server) -> bool:
-    """Whether neither server's timeline is in the history of the other.
-
-    Two servers that were both promoted by hand may use the same timeline number for different timelines. False if a
-    history is missing: it cannot be decided then.
-    """
-    older, newer = sorted((one, other), key=lambda server: server.timeline)
-    if not newer.forks:
-        return False
-    if older.timeline not in {newer.timeline, *(fork.timeline for fork in newer.forks)}:
-        return True
-    past = tuple(fork for fork in newer.forks if fork.timeline < older.timeline)
-    return bool(older.forks) and older.forks != past
-
-
-def share_timeline_number(node: Reachable, other: Reachable) -> bool:
-    """Whether they are on different timelines with the same number: neither is ahead of the other."""
-    return node.server.timeline == other.server.timeline and have_unrelated_timelines(node.server, other.server)
+    """Whether neither server's timeline is in the history of the other."""
+    return History.of(one).is_unrelated(History.of(other))
 
 
 def history_includes(at: Lsn, timeline: int, current: int, end: Lsn, forks: Iterable[Fork]) -> bool:

@@ -70,7 +70,7 @@ def findings(project: Project) -> Iterator[Finding]:
         yield Finding(
             code="commits-lost",
             severity=Severity.ERROR,
-            message=f"acknowledged writes are lost: {loss}",
+            message=f"acknowledged writes {'are' if loss.end else 'may be'} lost: {loss}",
             hint="find out what your application must write again, then: haop acknowledge",
         )
 

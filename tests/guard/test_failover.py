@@ -12,7 +12,7 @@ from haop.errors import ConnectionFailed
 from haop.guard import process
 from haop.model.service import Service, State
 from haop.operations import rejoin, status
-from haop.project import guard_hold
+from haop.project import guard_hold, losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -52,11 +52,15 @@ def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cl
         promoted = time.monotonic()
         shop.runtime.resume(old)  # resume the frozen primary, if it still exists
         writers.await_writes()
+        reported = losses.acknowledge(shop.project)
         await_healthy(shop)
         assert support.primary_of(shop) == new
         late = [number for direct in writers.direct for number in direct.since(promoted)]
     assert not late, "the old primary took writes after another was promoted"
-    assert not writers.lost() or fault is delete_data  # its WAL was deleted too: unsent commits are lost
+    assert [loss.node for loss in reported] == ([old] if fault is delete_data else []), (
+        "unsent commits went with its WAL"
+    )
+    assert reported or not writers.lost()
     assert "fenced" in events(shop, "guard failover")[-1] or fault is delete_data  # no data directory is left to fence
 
 

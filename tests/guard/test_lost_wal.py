@@ -10,6 +10,7 @@ from haop.errors import HaopError
 from haop.guard import process
 from haop.operations import failover, rejoin, status
 from haop.operations.up import up
+from haop.project import losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.test_cascading import (
@@ -70,6 +71,7 @@ def fail_over_losing_wal(cluster: Cluster) -> tuple[str, str]:
     support.run_shell_on_node(cluster, primary, 'rm -rf "$PGDATA"/*')
     done = failover.execute(cluster, near, lambda _event, _node: None, accept_loss=True)
     assert done.node == near
+    assert losses.acknowledge(cluster.project)
     start_inconsistent(cluster, far, near)
     wait_until(
         lambda: following.needs_lost_wal(support.streaming(cluster), far, near),

@@ -98,11 +98,12 @@ def test_sync_failover_is_refused_while_a_standby_is_unreachable(shop: Cluster) 
     shop.runtime.kill(old)
     try:
         engine, policy = support.streaming(shop), PromotionPolicy(salvage=False)
-        with pytest.raises(Refused, match=f"{first} may lack acknowledged writes: no answer from {second}"):
-            _ = Failover(engine, None, policy).plan
-        assert Failover(engine, first, policy).plan.node == first, "an operator may decide"
+        risk = f"{first} may lack acknowledged writes: {second} may have confirmed later ones"
+        for to in (None, first):
+            with pytest.raises(Refused, match=risk):
+                _ = Failover(engine, to, policy).plan
         support.run_shell_on_node(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
-        with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {second} does not answer"):
+        with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {risk}"):
             failover.execute(shop, None, ignore_event)
         assert shop.engine.observe().primaries == ()
         support.run_shell_on_node(shop, old, 'mv "$PGDATA.away" "$PGDATA/pg_wal"')

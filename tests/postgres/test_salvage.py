@@ -7,18 +7,20 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from haop.cluster import Cluster
 from haop.engines import nodes
-from haop.engines.streaming import unconfirmed_standbys
+from haop.engines.streaming.failover import PromotionPolicy
 from haop.engines.streaming.salvage import _layout, _source, salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.model.lsn import Lsn
+from haop.model.promotion import Accept
 from haop.model.status import Reachable
 from haop.operations import failover, rejoin, status
 from haop.postgres import replication
@@ -163,10 +165,20 @@ def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster)
     shop.engine.await_streaming(frozenset({old}), 120)
 
 
+def accept_no_loss(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the asynchronous cluster like a synchronous one whose commits no longer wait for a standby."""
+    usual = PromotionPolicy.of
+
+    def strict(members, *, accept_loss=False):
+        return replace(usual(members), accept=Accept.LOSS if accept_loss else Accept.NOTHING)
+
+    monkeypatch.setattr(PromotionPolicy, "of", strict)
+
+
 @pytest.mark.core
 def test_unconfirmed_standby_is_promoted_only_after_salvage(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
-    monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
+    accept_no_loss(monkeypatch)
     support.run_shell_on_node(shop, old, 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
     with pytest.raises(HaopError, match=f"primary fenced; no standby promoted: {standby} may lack") as raised:
         failover.execute(shop, None, ignore_event)
@@ -181,13 +193,14 @@ def test_unconfirmed_standby_is_promoted_only_after_salvage(shop: Cluster, monke
 
 def test_accept_loss_promotes_unconfirmed_standby(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
-    monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
+    accept_no_loss(monkeypatch)
     support.run_shell_on_node(shop, old, 'rm -rf "$PGDATA/pg_wal"')
     with pytest.raises(HaopError, match="no standby promoted"):
         failover.execute(shop, None, ignore_event)
     done = failover.execute(shop, None, ignore_event, accept_loss=True)
     assert done.node == standby
     assert row_counts(shop, standby) == (0, 0)
+    assert [loss.node for loss in losses.read(shop.project)] == [old], "an accepted loss is reported, too"
     support.delete_data(shop, old)
     shop.runtime.start(shop.engine.services()[old])
     shop.engine.await_streaming(frozenset({old}), 120)
@@ -204,7 +217,7 @@ def test_disabled_salvage_loses_rows_and_refuses_unconfirmed_standby(
     config.write_text(kept)
     assert not without.project.spec.guard.salvage
     with monkeypatch.context() as patched:
-        patched.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
+        accept_no_loss(patched)
         with pytest.raises(Refused, match=f"{standby} may lack acknowledged writes"):
             failover.plan(without, None)
         with pytest.raises(Refused):
@@ -213,6 +226,7 @@ def test_disabled_salvage_loses_rows_and_refuses_unconfirmed_standby(
     done = failover.execute(without, None, ignore_event)
     assert done.salvaged == ()
     assert row_counts(shop, standby) == (0, 0)
+    assert [(loss.node, loss.end > loss.begin) for loss in losses.read(shop.project)] == [(old, True)]
 
 
 def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
@@ -243,7 +257,7 @@ def test_damaged_wal_is_reported_as_missing(
     begin = {"in a page": middle + 4000, "at the head of a page": middle, "at once": received.position + 40}[where]
     damage(shop, old, at.timeline, Lsn(begin))
     if durability == "sync":
-        monkeypatch.setattr(unconfirmed_standbys, "names", lambda _: frozenset({standby}))
+        accept_no_loss(monkeypatch)
         with pytest.raises(HaopError, match=rf"no standby promoted: {standby} may lack .*: the WAL is damaged at 0/"):
             failover.execute(shop, None, ignore_event)
         assert shop.engine.observe().primaries == ()
@@ -256,7 +270,7 @@ def test_damaged_wal_is_reported_as_missing(
         *(["--accept-loss"] if durability == "sync" else []),
     )
     assert done.code == 3
-    assert [each.end for each in losses.read(shop.project)] == ([] if durability == "sync" else [whole.position])
+    assert [each.end for each in losses.read(shop.project)] == [whole.position]
     (found,) = json.loads(done.out)["salvaged"]
     assert not found["complete"]
     assert (found["missing_to_lsn"], found["missing_bytes"]) == (
@@ -419,7 +433,7 @@ def test_wal_of_wiped_primary_is_reported_missing(folder: Path, runtime: str, mo
         support.run_shell_on_node(cluster, "db2", 'rm -rf "$PGDATA"/*')
         cluster.runtime.resume("db3")
         with monkeypatch.context() as patched:
-            patched.setattr(unconfirmed_standbys, "names", lambda _: frozenset({"db3"}))
+            accept_no_loss(patched)
             with pytest.raises(HaopError, match=r"db3 may lack acknowledged writes; .*: db2 was the last primary"):
                 failover.execute(cluster, None, ignore_event)
         done = failover.execute(cluster, "db3", ignore_event, accept_loss=True)
@@ -438,9 +452,7 @@ def test_fenced_primary_is_not_reinstated_after_later_primary(shop: Cluster) -> 
     support.sql(shop, standby, "INSERT INTO paid VALUES (1)")
     shop.runtime.kill(standby)
     support.run_shell_on_node(shop, standby, 'rm -rf "$PGDATA"/*')
-    with pytest.raises(
-        NoPrimary, match=f"cannot make {old} primary again: {standby} may have been primary since"
-    ) as refused:
+    with pytest.raises(NoPrimary, match=f"cannot make {old} primary again: .* {standby} may have later") as refused:
         Actions(shop, Problems()).reinstate("nobody is primary")
     assert f"haop failover --to {old} --accept-loss" in (refused.value.hint or "")
     with pytest.raises(NoPrimary):
@@ -449,6 +461,7 @@ def test_fenced_primary_is_not_reinstated_after_later_primary(shop: Cluster) -> 
     assert failover.plan(shop, old, accept_loss=True).node == old
     assert failover.execute(shop, old, ignore_event, accept_loss=True).node == old
     assert row_counts(shop, old) == (0, 0)
+    assert [loss.node for loss in losses.read(shop.project)] == [standby]
     event = [event for event in shop.project.events() if event.action == "failover"][-1]
     assert "the writes of later primaries are lost" in (event.detail or "")
     support.delete_data(shop, standby)

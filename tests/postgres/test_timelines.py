@@ -9,6 +9,7 @@ from haop.engines import nodes
 from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
 from haop.operations import failover, rejoin, status
+from haop.project import losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -49,6 +50,7 @@ def test_standby_that_missed_failover_gets_unused_timeline_id(folder: Path, runt
         cluster.runtime.resume("db3")
         assert failover.execute(cluster, "db3", ignore_event, accept_loss=True).node == "db3"
         assert timeline(cluster, "db3") == 3
+        assert [loss.node for loss in losses.acknowledge(cluster.project)] == ["db2"]
         assert support.sql(cluster, "db3", "SHOW restore_command") == [("",)]
         support.run_shell_on_node(cluster, "db2", SHOW)
         # db1 has never seen timeline 2, and must fetch its history file too.
@@ -112,10 +114,12 @@ def test_neither_timeline_with_same_id_is_ahead(folder: Path, runtime: str) -> N
         for node in ("db2", "db3"):
             cluster.runtime.start(cluster.engine.services()[node])
         wait_until(lambda: len(cluster.engine.observe().standbys) == 2, deadline=60, waiting_for="both to answer")
-        with pytest.raises(Refused, match="db3 and db2 are on different timelines with the same number 2"):
-            failover.execute(cluster, None, ignore_event)
+        for to in (None, "db2"):
+            with pytest.raises(Refused, match="db2 and db3 are on different timelines with the same number 2"):
+                failover.execute(cluster, to, ignore_event)
         events: list[str] = []
-        assert failover.execute(cluster, "db2", lambda event, node: events.append(f"{node} {event}")).node == "db2"
+        done = failover.execute(cluster, "db2", lambda event, node: events.append(f"{node} {event}"), accept_loss=True)
+        assert (done.node, [loss.node for loss in losses.acknowledge(cluster.project)]) == ("db2", ["db3"])
         assert (
             "db3 is not streaming: db3 cannot follow the primary: its timeline 2 is not in the history of db2" in events
         )

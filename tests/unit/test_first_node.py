@@ -4,13 +4,20 @@ import json
 
 import pytest
 
-from haop.engines.patroni.survey import DataDirectory, EtcdKeys, LastLeader, most_advanced, risk, still_abandoned
+from haop.engines.patroni.survey import DataDirectory, EtcdKeys, LastLeader, may_start, most_advanced, still_abandoned
 from haop.errors import Refused
+from haop.model.history import History
 from haop.model.lsn import Lsn
 
 
 def data(position, timeline=2, **more):
-    return DataDirectory(**{"system": "7", "timeline": timeline, "last_record": Lsn(position), **more})
+    return DataDirectory(**{"system": "7", "history": History(timeline, Lsn(position)), **more})
+
+
+def risk(found, memory, **others):
+    """Why the start needs `--accept-loss`."""
+    verdict = may_start(most_advanced(found, memory), found, memory, **others)
+    return None if verdict.allowed else verdict.risk
 
 
 ASYNC = LastLeader(leader="db1", timeline=2)
@@ -60,6 +67,20 @@ def test_nodes_with_different_databases_are_refused():
 def test_start_that_may_lose_writes_is_reported(found, memory, silent, blank, message):
     problem = risk(found, memory, silent=silent, blank=blank, removed=())
     assert (message in problem) if message else (problem is None)
+
+
+@pytest.mark.parametrize(
+    ("found", "blank", "allowed", "is_reported"),
+    [
+        (STANDBYS, ["db1"], True, True),
+        ({"db2": data(5)}, ["db1", "db3"], False, True),
+        ({"db2": data(5, complete=True)}, ["db1", "db3"], True, False),
+        ({"db2": data(5, primary=True)}, ["db1"], True, False),
+    ],
+)
+def test_a_node_without_data_may_have_been_the_primary_that_etcd_has_forgotten(found, blank, allowed, is_reported):
+    verdict = may_start(most_advanced(found, None), found, None, silent=(), blank=blank, removed=())
+    assert (verdict.allowed, bool(verdict.risk)) == (allowed, is_reported)
 
 
 def test_a_removed_node_counts_unless_etcd_rules_it_out():

@@ -52,7 +52,7 @@ def running(name: str, at: float) -> Inspection:
 
 
 def stopped(name: str, at: float, *, has_primary_data: bool = False, fenced: bool = False) -> Inspection:
-    return Inspection(name, at, State.STOPPED, fenced, has_primary_data)
+    return Inspection(name, at, State.STOPPED, fenced, has_primary_data, has_standby_data=not has_primary_data)
 
 
 HEALTHY = (CleanupDone("db1", 1), primary("db1", 100.0), standby("db2", 100.0))
@@ -133,7 +133,10 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
         (FENCED, running("db2", 100.0), FailedOver(101.0, None), FailedOver(104.0, None), standby("db2", 110.0)), 110.0,
         Reinstate("db1 is fenced, and no standby could be promoted")),
     row("primary fenced, standby stopped", (FENCED, stopped("db2", 100.0)), 100.1,
-        Repair("db2", "no standby is running")),
+        Repair("db2", "not running, and there is no primary")),
+    row("primary fenced, and the standby waits for a primary to rejoin",
+        (FENCED, Inspection("db2", 100.0, State.RUNNING, True, False, rejoining=True, has_standby_data=True)), 100.1,
+        Repair("db2", "not running, and there is no primary")),
     row("both stopped", (stopped("db1", 100.0, has_primary_data=True), stopped("db2", 100.0)), 100.1,
         Repair("db1", "not running, and there is no primary")),
     row("both stopped, both with a primary's data: an operator has to say which is newer",

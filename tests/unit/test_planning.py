@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from haop.engines.streaming.converge import plan_up
-from haop.engines.streaming.failover import candidate
+from haop.engines.streaming.failover import candidate, require_no_primary
 from haop.errors import NoPrimary, Refused
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
@@ -33,15 +33,11 @@ def test_the_most_advanced_standby_is_promoted(nodes: tuple[NodeStatus, ...], to
     assert candidate(cluster(*nodes), to) == chosen
 
 
-def test_promotion_is_refused_with_a_live_primary_or_with_data_loss() -> None:
+def test_promotion_is_refused_with_a_live_primary_or_without_that_standby() -> None:
     with pytest.raises(Refused, match="db1 is primary and answers"):
-        candidate(cluster(primary("db1", 10), standby("db2", 10)), None)
-    with pytest.raises(Refused, match="10 B of WAL that db2 lacks"):
-        candidate(cluster(stopped("db1"), standby("db2", 10), standby("db3", 20)), "db2")
+        require_no_primary(cluster(primary("db1", 10), standby("db2", 10)))
     with pytest.raises(Refused, match="db1 is not a standby"):
         candidate(cluster(stopped("db1"), standby("db2", 10)), "db1")
-    with pytest.raises(NoPrimary, match="no standby answers"):
-        candidate(cluster(stopped("db1"), stopped("db2")), None)
 
 
 @pytest.mark.parametrize(
@@ -80,12 +76,6 @@ def test_up_does_not_guess_which_of_two_primaries_is_ahead() -> None:
 def test_up_never_starts_a_fenced_primary_on_its_own() -> None:
     with pytest.raises(NoPrimary, match="fenced"):
         plan_up({"db1": FENCED, "db2": STOPPED}, frozenset({"db1"}), frozenset())
-
-
-def test_plan_up_suggests_accept_loss_if_the_primary_has_no_data() -> None:
-    with pytest.raises(NoPrimary) as refused:
-        plan_up({"db1": FENCED, "db2": ABSENT}, frozenset({"db1"}), frozenset({"db2"}))
-    assert (refused.value.hint or "").endswith("haop failover --to db1 --accept-loss")
 
 
 GOOD = """

@@ -9,6 +9,7 @@ from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.unconfirmed_standbys import Unconfirmed
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
+from haop.model.history import History
 from haop.model.lsn import Lsn
 from haop.project import Project
 
@@ -69,12 +70,21 @@ def test_adding_a_standby_again_keeps_its_time_and_resets_its_lsn(shop: Project)
 
 def test_promotion_makes_all_other_nodes_unconfirmed(shop: Project) -> None:
     unconfirmed_standbys.remove(shop, ALL)
-    unconfirmed_standbys.promoting(shop, "db2")
+    unconfirmed_standbys.promoting(shop, "db2", ["db3"])
     assert unconfirmed_standbys.names(shop) == {"db1", "db3"}
-    unconfirmed_standbys.promoting(shop, "db3")
+    unconfirmed_standbys.promoting(shop, "db3", ["db2"])
     assert unconfirmed_standbys.names(shop) == ALL, "it was not known to have everything, and is not primary yet"
     unconfirmed_standbys.settle(shop, "db3")
     assert unconfirmed_standbys.names(shop) == {"db1", "db2"}
+
+
+def test_promotion_keeps_the_position_of_a_standby_that_stays_removed(shop: Project) -> None:
+    unconfirmed_standbys.remove(shop, {"db1", "db2"})
+    unconfirmed_standbys.bound(shop, {"db3"}, 1, Lsn(77))
+    unconfirmed_standbys.promoting(shop, "db2", [])
+    assert unconfirmed_standbys.confirmations(shop, frozenset({"db1"})).removed == {"db3": History(1, Lsn(77))}
+    unconfirmed_standbys.promoting(shop, "db2", ["db3"])
+    assert unconfirmed_standbys.confirmations(shop, frozenset({"db1"})).removed == {}
 
 
 def test_async_durability_keeps_no_record(tmp_path: Path) -> None:
@@ -82,7 +92,7 @@ def test_async_durability_keeps_no_record(tmp_path: Path) -> None:
     unconfirmed_standbys.remove(shop, ALL)
     assert unconfirmed_standbys.names(loose) == frozenset()
     unconfirmed_standbys.settle(loose, "db1")
-    unconfirmed_standbys.promoting(loose, "db1")
+    unconfirmed_standbys.promoting(loose, "db1", [])
     assert not path(loose).exists()
     assert unconfirmed_standbys.names(shop) == ALL
 
@@ -111,5 +121,5 @@ def test_write_failure_is_an_error_and_promotion_deletes_the_record(
 
     with monkeypatch.context() as broken:
         broken.setattr(os, "open", unwritable)
-        unconfirmed_standbys.promoting(shop, "db2")
+        unconfirmed_standbys.promoting(shop, "db2", ["db3"])
     assert unconfirmed_standbys.names(shop) == ALL

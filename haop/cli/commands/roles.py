@@ -115,9 +115,11 @@ def failover(
 
     Refused while a primary answers. haop fences the failed primary, then promotes the standby. If the disk of the
     failed primary is readable, the standby first replays the WAL that it lacks. Another standby that then has the same
-    WAL is promoted instead if it is ready much sooner. A fenced node does not start until you run haop rejoin NODE. If
-    only a fenced node still has data, --to NODE --accept-loss makes it primary again, without the writes of later
-    primaries.
+    WAL is promoted instead if it is ready much sooner. A fenced node does not start until you run haop rejoin NODE, or
+    make it primary again with --to NODE.
+
+    With durability sync, a node that may lack acknowledged writes needs --accept-loss, also if you name it. haop then
+    shows what each node has. After a promotion that may have lost writes, haop status reports commits-lost.
 
     \b
     Exit codes: 0 promoted; 1 fenced, but no standby promoted; 2 refused: a primary answers, or writes may be lost;
@@ -128,7 +130,7 @@ def failover(
       haop failover --dry-run
       haop failover db2 --yes
     """
-    from haop.cli.output.console import OUT, print_json
+    from haop.cli.output.console import ERR, OUT, print_json
     from haop.operations import failover as operation
 
     to = _standby(node, to)
@@ -136,6 +138,8 @@ def failover(
     ctx.with_resource(cluster.accounts.sessions.reusing())
     plan = operation.plan(cluster, to, accept_loss=accept_loss)
     summary = _summary(plan)
+    if plan.candidates:
+        ERR.print(*(f"{node}: {has}" for node, has in plan.candidates.items()), sep="\n", soft_wrap=True)
     if not dry_run:
         _confirm_failover(plan, f"{summary[0].upper()}{summary[1:]}?", assume=yes)
         if not yes:
@@ -303,7 +307,7 @@ def _next_steps(plan: "Promotion") -> list[str]:
 
 def _summary(plan: "Promotion") -> str:
     if plan.reinstated:
-        return f"make {plan.node} primary again, without the writes of later primaries"
+        return f"make {plan.node} primary again{'' if plan.confirmed else ', without the writes of later primaries'}"
     if plan.without:
         return f"give up {' and '.join(plan.without)}, then promote {plan.node}"
     standby, sooner = plan.node, plan.ready_sooner

@@ -1,25 +1,25 @@
 """Elects a leader: the node with the most advanced data gets the leader key before another node starts.
 
-Patroni alone would promote whichever standby starts first, if that is at most 1 MiB behind; and if etcd has lost its
-data, whichever node does.
+Patroni alone would promote whichever standby starts first, unless that is far behind; and if etcd has lost its data,
+whichever node does.
 """
 
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from dataclasses import replace
 
-from haop import features
 from haop.engines.patroni import dynamic_configuration, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import DataDirectory, EtcdKeys, Survey
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.etcd import client
-from haop.model.config.hosts import PROXY, VOTER, WATCHER
 from haop.model.service import Service, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.project.audit import record
 from haop.runtimes.hosts import deployment, init_scripts
+from haop.runtimes.names import is_node
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -161,22 +161,27 @@ class Election:
             raise NoPrimary(f"{' and '.join(self._failed)} did not start as primary", hint="see why: haop logs")
         name = survey.most_advanced(eligible, last_leader)
         unread, removed = {*surveyed.silent, *surveyed.damaged} - abandoned, {*removed_nodes(nodes)} - abandoned
-        problem = survey.risk(found, last_leader, silent=unread, blank=(*surveyed.blank, *abandoned), removed=removed)
-        if problem and (damaged := sorted(unread & surveyed.damaged.keys())):
+        blank = (*surveyed.blank, *abandoned)
+        verdict = survey.may_start(name, found, last_leader, silent=unread, blank=blank, removed=removed)
+        problem = verdict.risk
+        if verdict.ahead in self._failed:
+            problem = f"{verdict.ahead} has the latest data, but does not start (haop logs --node {verdict.ahead})"
+        elif problem and not verdict.ahead and (damaged := sorted(unread & surveyed.damaged.keys())):
             problem = f"{damaged[0]} may have later data, but they cannot be read: {surveyed.damaged[damaged[0]]}"
-        if ahead := [each for each in found if found[each].position > found[name].position]:
-            problem = f"{ahead[0]} has the latest data, but does not start (haop logs --node {ahead[0]})"
-        if problem and not self._accept_loss:
+        if not (verdict.allowed or self._accept_loss):
             if self._has_promoted_by_itself():
                 return
             again = "start the hosts that do not answer, then haop up; " if surveyed.silent else ""
             again += "put that node back into haop.toml; " if removed and not surveyed.silent else ""
-            raise Refused(problem, hint=f"{again}to continue with {name} and lose such writes: haop up --accept-loss")
-        if problem:
-            lost = dict.fromkeys({*abandoned, *unread, *removed, *ahead})
+            hint = f"{again}to continue with {name} ({found[name]}) and lose such writes: haop up --accept-loss"
+            raise Refused(str(problem), hint=hint)
+        if not verdict.allowed:
+            ahead = (each for each in found if found[name].history.is_behind(found[each].history))
+            lost = dict.fromkeys({*abandoned, *unread, *removed, *ahead, *filter(None, [verdict.ahead])})
             client.write(nodes.voters(), nodes.project.tls, nodes.key(ABANDONED_KEY), lost)
+        survey.record_loss(nodes, name, found[name].history, replace(verdict, risk=problem))
         self._register_database(keys, found[name])
-        has_equal = sum(data.position == found[name].position for data in eligible.values()) > 1
+        has_equal = sum(not data.history.is_behind(found[name].history) for data in eligible.values()) > 1
         # `--accept-loss` that was given for another reason does not abandon a node that is only slow.
         may_skip = has_equal or (self._accept_loss and not problem and len(eligible) > 1)
         self._start_as_leader(
@@ -250,8 +255,7 @@ class Election:
 
 def removed_nodes(nodes: PatroniNodes) -> list[str]:
     """The nodes that haop.toml no longer has, or has on another host."""
-    others = (name for name in nodes.runtime.orphans() if name.partition("@")[0] not in features.sidecar_names())
-    return [name for name in others if not name.startswith((VOTER, WATCHER, PROXY))]
+    return [name for name in nodes.runtime.orphans() if is_node(nodes.spec, name)]
 
 
 def clear_abandoned(nodes: PatroniNodes, streaming: Collection[str]) -> None:

@@ -20,6 +20,7 @@ from haop.engines.patroni import (
     upgrade,
 )
 from haop.engines.patroni.control import PatroniNodes
+from haop.engines.patroni.failover import Failover
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
@@ -109,9 +110,9 @@ class PatroniEngine(PatroniNodes):
         """Switch over to `to`, or to the standby that has replayed the most WAL."""
         return roles.Switchover(self, to)
 
-    def failover(self, to: str | None, *, accept_loss: bool = False) -> roles.Failover:
+    def failover(self, to: str | None, *, accept_loss: bool = False) -> Failover:
         """Only for the failover that Patroni does not do by itself: to a standby that may lack writes."""
-        return roles.Failover(self, to, accept_loss=accept_loss)
+        return Failover(self, to, accept_loss=accept_loss)
 
     def rejoin(self, node: str) -> standbys.Rejoin:
         """Start the node; Patroni rewinds it if necessary."""

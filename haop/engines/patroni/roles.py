@@ -1,16 +1,14 @@
-"""Switchover and failover through Patroni. Each waits for the effect, not for Patroni's reply."""
+"""A switchover through Patroni. It waits for the effect, not for Patroni's reply."""
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
-from haop.engines.base import REJOIN_SECONDS, EventCallback, Promotion, Switch
+from haop.engines.base import REJOIN_SECONDS, EventCallback, Switch
 from haop.engines.nodes import choose
-from haop.engines.patroni import etcd_quorum, survey
 from haop.engines.patroni.control import PatroniNodes
-from haop.engines.patroni.converge import Converging
-from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
+from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.project.audit import audited
@@ -49,69 +47,6 @@ class Switchover:
                 note("promoted", plan.new)
             with progress.step(f"{plan.old} follows {plan.new}"):
                 return nodes.await_streaming(following, REJOIN_SECONDS, hurry=True).held_standbys
-
-
-class Failover:
-    """A manual failover. Patroni fails over by itself, but not to a standby that may lack writes; an operator may."""
-
-    def __init__(self, nodes: PatroniNodes, to: str | None, *, accept_loss: bool) -> None:
-        self._nodes = nodes
-        self._to = to
-        self._accept_loss = accept_loss
-
-    @cached_property
-    def plan(self) -> Promotion:
-        """The most advanced standby.
-
-        Raises:
-            Refused: a primary answers; or the operator did not accept a loss, so the failover is left to Patroni.
-            NoPrimary: no standby answers.
-        """
-        status = self._nodes.observe()
-        if status.primaries:
-            hint = "to move the primary: haop switchover"
-            raise Refused(f"{status.primaries[0].name} is primary and accepts writes", hint=hint)
-        with suppress(ConnectionFailed):
-            keys = survey.read(self._nodes)
-            if address := keys.misplaced(self._nodes.spec).get(keys.leader or ""):
-                hint = "if haop.toml is right: haop up; else correct it"
-                raise Refused(f"{keys.leader} at {address} is the primary; haop.toml does not have it there", hint=hint)
-        lost = etcd_quorum.lost_hosts(self._nodes)
-        if lost and not self._accept_loss:
-            raise Refused(
-                f"etcd has no majority ({', '.join(lost)} unreachable): no failover is possible",
-                hint="if they are lost for good: haop failover --accept-loss; else start them",
-            )
-        eligible = [node for node in status.standbys if self._to in {None, node.name}]
-        if not eligible and lost and not self._to and (found := survey.survey(self._nodes).found):
-            return Promotion(survey.most_advanced(found, None), (), without=lost)
-        if not eligible:
-            silent = f"{self._to} does not answer" if self._to else "no standby answers"
-            raise NoPrimary(f"{silent}: there is nothing to promote", hint="haop up")
-        if not self._accept_loss:
-            raise Refused(
-                "Patroni promotes a standby by itself, unless that would lose writes",
-                hint="see why it does not: haop logs; to promote one all the same: haop failover --accept-loss",
-            )
-        return Promotion(max(eligible, key=lambda node: node.server.wal_end).name, (), without=lost)
-
-    def run(self, progress: Progress, note: EventCallback) -> Promotion:
-        """Request the failover, and wait until the standby accepts writes."""
-        plan = self.plan
-        if plan.without:
-            etcd_quorum.force_new_cluster(self._nodes, progress)
-            if self._nodes.observe().standbys:
-                etcd_quorum.await_end_of_lease(self._nodes)
-            else:  # the node was stopped, or started while etcd had no quorum
-                Converging(self._nodes, self._nodes.services(), progress, accept_loss=True).run()
-            note("goes on without " + " and ".join(plan.without), "etcd")
-        if self._nodes.observe().primary:  # Patroni has already failed over
-            return plan
-        with progress.step(f"Patroni promotes {plan.node}"):
-            self._nodes.request(plan.node, "/failover", {"candidate": plan.node})
-            await_primary(self._nodes, plan.node)
-            note("promoted", plan.node)
-        return plan
 
 
 def await_primary(nodes: PatroniNodes, name: str) -> None:

@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
 from urllib.parse import urlsplit
@@ -15,9 +15,12 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.etcd import client
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
+from haop.model.history import History, order
 from haop.model.lsn import Lsn
+from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promote
 from haop.model.service import State
-from haop.postgres import control
+from haop.postgres import control, observe
+from haop.project import losses
 
 # The control file has only the last checkpoint. Segments that are kept for reuse have no valid record; the last
 # record of the newest other one may be followed by one that ends in the next segment.
@@ -44,18 +47,12 @@ class DataDirectory:
     """The state of a node's data directory, from its control file and its WAL."""
 
     system: str  # the system identifier
-    timeline: int
-    last_record: Lsn
+    history: History  # up to the start of its last record
     primary: bool = False  # its server ran as a primary
     complete: bool = False  # its last record is the checkpoint with which a primary shut down
 
-    @property
-    def position(self) -> tuple[int, Lsn]:
-        """Greater for more advanced data."""
-        return self.timeline, self.last_record
-
     def __str__(self) -> str:
-        return f"timeline {self.timeline}, {self.last_record}"
+        return str(self.history)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,50 +78,75 @@ def most_advanced(found: Mapping[str, DataDirectory], last_leader: LastLeader | 
             hint="haop down; on its host, delete the volume of each node with the wrong one; then haop up",
         )
     leader = last_leader.leader if last_leader else None
-    return max(found, key=lambda name: (found[name].position, found[name].primary, name == leader))
+    preferred = sorted(found, key=lambda name: (not found[name].primary, name != leader))
+    return order({name: found[name].history for name in preferred})[0]
 
 
-def risk(
+def confirmations(last_leader: LastLeader | None) -> Confirmations:
+    """The record in etcd as the promotion rule needs it."""
+    if last_leader is None:
+        return Confirmations()
+    return Confirmations(
+        primaries=frozenset(filter(None, [last_leader.leader])),
+        timeline=last_leader.timeline,
+        standbys=last_leader.synchronous,
+        quorum=max(0, len(last_leader.synchronous) - last_leader.quorum),
+    )
+
+
+def may_start(
+    name: str,
     found: Mapping[str, DataDirectory],
     last_leader: LastLeader | None,
     *,
     silent: Collection[str],
     blank: Collection[str],
     removed: Collection[str],
-) -> str | None:
-    """Why the most advanced of these nodes may lack acknowledged writes; None if there is no sign of that.
+) -> Verdict:
+    """Apply the promotion rule to a node of a stopped cluster, without `--accept-loss`.
 
     Args:
-        found: the data of the nodes that can start.
+        name: the node to start as the primary.
+        found: the data of the nodes that can be read.
         last_leader: the last leader according to etcd; None if etcd has lost its data.
         silent: nodes whose hosts do not answer.
         blank: nodes that have no data.
         removed: nodes that have data, but are not in haop.toml.
     """
-    best = found[most_advanced(found, last_leader)]
-    is_current = last_leader is not None and best.timeline >= last_leader.timeline
-    if last_leader and is_current:
-        current = {
-            name for name, data in found.items() if data.timeline >= last_leader.timeline
-        }  # excludes stale copies
-        has_primary = last_leader.leader in current if last_leader.leader else best.primary
-        if has_primary or len(last_leader.synchronous & current) > last_leader.quorum:
-            return None
-    if silent:
-        holder = (
-            f"the last primary {last_leader.leader}"
-            if last_leader and last_leader.leader in silent
-            else " and of ".join(sorted(silent))
+    record, data = confirmations(last_leader), found[name]
+    is_whole = not silent and (data.complete or not (blank or removed))
+    if last_leader is None:  # any node may have been the last primary
+        record = replace(
+            record, primaries=frozenset({*found, *silent, *removed, *(() if data.complete or data.primary else blank)})
         )
+    elif is_whole or (data.primary and not last_leader.leader):
+        record = replace(record, primaries=frozenset({name}))
+    # One node without data is usual where etcd has none either: its host is new. A standby has the synchronous commits.
+    accept = Accept.LAST_COMMITS if not (last_leader or silent or removed) and len(blank) < 2 else Accept.NOTHING
+    verdict = may_promote(record, name, {each: Copy(found[each].history, eligible=False) for each in found}, accept)
+    if verdict.risk is None or verdict.ahead:
+        return verdict
+    return replace(verdict, risk=_missing_data(last_leader, silent, removed))
+
+
+def _missing_data(last_leader: LastLeader | None, silent: Collection[str], removed: Collection[str]) -> str:
+    leader = last_leader.leader if last_leader else None
+    if silent:
+        holder = f"the last primary {leader}" if leader in silent else " and of ".join(sorted(silent))
         return f"the host of {holder} does not answer: it may have later data"
-    if last_leader and is_current and (best.complete or not (blank or removed)):
-        return None
     if removed:
         return f"{' and '.join(sorted(removed))} may have later data, but haop.toml does not have that node there"
-    if not last_leader:
-        return None
-    last = f"the last primary {last_leader.leader}" if last_leader.leader else "the last primary"
+    last = f"the last primary {leader}" if leader else "the last primary"
     return f"the data of {last} are on none of the nodes: its last writes may be missing"
+
+
+def record_loss(nodes: PatroniNodes, name: str, history: History, verdict: Verdict) -> None:
+    """Report that a node becomes the primary although it may lack acknowledged writes."""
+    if verdict.risk:
+        holder = verdict.ahead or next(reversed(verdict.unknown), "the last primary")
+        why = f"{name} became the primary; {verdict.risk}"
+        loss = losses.Loss(node=holder, timeline=history.timeline, begin=history.end.position, end=None, why=why)
+        losses.add(nodes.project, loss)
 
 
 def still_abandoned(
@@ -134,7 +156,7 @@ def still_abandoned(
 
     def has_rejoined(name: str) -> bool:
         data = found.get(name)
-        follows = last_leader and data and not data.primary and data.timeline == last_leader.timeline
+        follows = last_leader and data and not data.primary and data.history.timeline == last_leader.timeline
         return bool(follows or (last_leader and name == last_leader.leader))
 
     return {name for name in abandoned if not has_rejoined(name)}
@@ -150,9 +172,10 @@ class Survey:
     damaged: dict[str, str] = field(default_factory=dict)  # with the reason why they cannot be read
 
 
-def survey(nodes: PatroniNodes) -> Survey:
-    """Read the data directories of all nodes, one thread per host."""
-    names, read = [node.name for node in nodes.spec.nodes], dict[str, DataDirectory | None]()
+def survey(nodes: PatroniNodes, except_for: Collection[str] = ()) -> Survey:
+    """Read the data directories of the nodes, one thread per host."""
+    names = [node.name for node in nodes.spec.nodes if node.name not in except_for]
+    read: dict[str, DataDirectory | None] = {}
     damaged: dict[str, str] = {}
 
     def read_host(host: str) -> None:
@@ -177,16 +200,16 @@ def survey(nodes: PatroniNodes) -> Survey:
 
 def data_of(nodes: PatroniNodes, name: str) -> DataDirectory | None:
     """The state of a node's data directory; None if it has none."""
-    path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
-    if not (content := nodes.hosts.containers(name).files.read(name, path)):
+    files, data = nodes.hosts.containers(name).files, PurePosixPath(layout(nodes.spec.postgres).data)
+    if not (content := files.read(name, data / control.PATH)):
         return None
     state = control.parse(content)
     timeline, last, complete = state.timeline, state.checkpoint, state.clean
     if not state.clean and (record := _RECORD.search(run_on_volume(nodes, name, _LAST_RECORD))):
         timeline, last, complete = int(record[1]), Lsn.parse(record[2]), record[3] == "CHECKPOINT_SHUTDOWN"
-    return DataDirectory(
-        system=state.system, timeline=timeline, last_record=last, primary=not state.standby, complete=complete
-    )
+    text = files.read(name, data / "pg_wal" / f"{timeline:08X}.history") if timeline > 1 else None
+    history = History(timeline, last, observe.forks((text or b"").decode(errors="replace")))
+    return DataDirectory(system=state.system, history=history, primary=not state.standby, complete=complete)
 
 
 def run_on_volume(nodes: PatroniNodes, node: str, script: str) -> str:

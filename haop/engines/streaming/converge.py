@@ -1,6 +1,6 @@
 """Bring a cluster up from any state, and verify its replication."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.nodes import have_started, verify_replay
-from haop.engines.streaming import recovery, restart, sync_standbys
+from haop.engines.streaming import candidates, recovery, restart, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.rejoin import rejoin
@@ -67,20 +67,13 @@ def plan_up(states: Mapping[str, ServiceState], primaries: frozenset[str], empty
     if empty == states.keys():
         eligible = [next(iter(states))]
     elif not eligible:
-        hint = "promote the most advanced standby: haop failover (the standbys have been started)"
-        if primaries and primaries | empty == states.keys():
-            former = " or ".join(sorted(primaries))
-            hint = f"restore the last primary's data; or accept their loss: haop failover --to {former} --accept-loss"
-        raise NoPrimary("no primary: every former primary is fenced", hint=hint)
+        why = "every former primary is fenced" if primaries else "no node has the data of a primary"
+        raise NoPrimary(f"no primary: {why}")
     # If a primary is running, the others follow it, also other nodes with a primary's data.
     has_running_primary = any(name not in down for name in eligible)
     first = [] if has_running_primary else [name for name in down if name in eligible]
     if len(first) > 1 and len(first) == len(eligible):
-        hint = (
-            "find out which is ahead: pg_controldata; then remove the data of the others (.haop/local/NODE/data; with "
-            "compose, haop down, then their volumes), and clone them again: haop up"
-        )
-        raise NoPrimary(f"{' and '.join(first)} all have a primary's data, and none is running", hint=hint)
+        raise NoPrimary(f"{' and '.join(sorted(first))} all have a primary's data, and none is running")
     return Plan(
         resume=tuple(name for name, state in states.items() if state.state is State.PAUSED),
         primary=first[0] if first else None,
@@ -109,7 +102,7 @@ def converge(members: Members, services: Mapping[str, Service], progress: Progre
     if begun := intent.read(members.project):
         with progress.step(f"recover from the interrupted {begun.action} of {begun.node}"):
             recovery.recover(members, begun.node)
-    plan = _survey(members, services)
+    plan = _survey(members)
     _Converging(members, services, progress).run(plan)
     return plan
 
@@ -291,8 +284,7 @@ class _Converging:
         if len(primaries) != 1:
             names = " and ".join(node.name for node in primaries) or "none"
             raise no_primary_error(observed, f"expected one primary, found {names}", "see what to do: haop status")
-        if self.members.promotions.pending:
-            self.members.promotions.settle(primaries[0].name)
+        self.members.promotions.settle(primaries[0].name)
 
     def _is_primary_known(self) -> bool:
         """Whether there is a primary, or no starting node may become one; Docker may have started them at boot."""
@@ -318,7 +310,7 @@ class _Converging:
         return recovery.accepts_writes(node)
 
 
-def _survey(members: Members, services: Mapping[str, Service]) -> Plan:
+def _survey(members: Members) -> Plan:
     """Read the state of all nodes, and plan.
 
     Raises:
@@ -328,18 +320,22 @@ def _survey(members: Members, services: Mapping[str, Service]) -> Plan:
     states = {name: members.runtime.state(name) for name in nodes}
     primaries = frozenset(name for name in nodes if members.role_on_disk(name) is Role.PRIMARY)
     try:
-        return plan_up(states, primaries, frozenset(name for name in nodes if members.role_on_disk(name) is None))
-    except NoPrimary:
-        _start_standbys(members, services, [n for n, s in states.items() if s.state is State.STOPPED])
-        raise
+        plan = plan_up(states, primaries, frozenset(name for name in nodes if members.role_on_disk(name) is None))
+        if plan.primary:
+            recovery.require_last_if_primary(members, plan.primary)
+    except NoPrimary as error:
+        _start_standbys(members)
+        raise NoPrimary(error.message, hint=candidates.hint_without_primary(members, members.observe())) from None
+    return plan
 
 
-def _start_standbys(members: Members, services: Mapping[str, Service], stopped: Sequence[str]) -> None:
-    """Start the standbys, so that the operator can promote one."""
-    unfenced = [name for name in stopped if not members.runtime.state(name).fenced]
-    standbys = [name for name in unfenced if members.role_on_disk(name) is Role.STANDBY]
+def _start_standbys(members: Members) -> None:
+    """Start the standbys, so that the operator can promote one: each of them may have the last writes."""
+    standbys = [node.name for node in members.spec.nodes if members.role_on_disk(node.name) is Role.STANDBY]
     for name in standbys:
-        members.runtime.start(services[name])
+        members.runtime.reconnect(name)
+        members.runtime.resume(name)
+        recovery.start_without_primary(members, name)
     with suppress(DeadlineExceeded):
         wait_until(
             lambda: have_started(members, standbys),

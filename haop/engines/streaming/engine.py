@@ -5,7 +5,16 @@ from contextlib import AbstractContextManager, nullcontext
 
 from haop.engines.base import EventCallback, Rejoining, ignore_event
 from haop.engines.nodes import await_replay
-from haop.engines.streaming import converge, discarded_wal, following, move, rejoin, restart, sync_standbys
+from haop.engines.streaming import (
+    converge,
+    discarded_wal,
+    following,
+    move,
+    rejoin,
+    restart,
+    sync_standbys,
+    unconfirmed_standbys,
+)
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.engines.streaming.guard_actions import StreamingGuardOperations
 from haop.engines.streaming.members import Members, stop_cleanly
@@ -93,11 +102,13 @@ class StreamingEngine(Members):
 
     def activate_restored_data(self, node: str, primary: str) -> None:
         """Mark all other nodes for a rebuild. If haop is killed meanwhile, `haop up` completes the restore."""
+        unconfirmed_standbys.forget(self.project)  # the standbys have confirmed commits of other data
         for other in (each.name for each in self.spec.nodes if each.name != node):
             if self.runtime.state(other).state is not State.ABSENT:
                 self.data.fence(other)
                 self.data.readmit(other, rebuild=True)
         self.data.replace(node)
+        self.promotions.settle(node)
         self.runtime.stop(node)
 
     def await_streaming(self, nodes: frozenset[str], deadline: float) -> ClusterStatus:
@@ -175,6 +186,9 @@ class Rebuild:
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
         # The guard would start a stopped node, too.
         with guard_hold.hold(self._members.project, "rebuild"), progress.step(title):
+            if self._node in unconfirmed_standbys.confirmed(self._members.project):
+                # A clone from a backup has less than the node has confirmed, until it has caught up.
+                unconfirmed_standbys.add(self._members.project, [self._node])
             rejoin.Rebuild(self._members, self._node).run(note)
             sync_standbys.restore(self._members)
         return self._members.last_decision(self._node, begun)

@@ -1,5 +1,6 @@
 """Replace a failed primary: fence, salvage, promote, in this order."""
 
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -7,17 +8,18 @@ from functools import partial
 from typing import Self
 
 from haop.engines.base import ARCHIVED, EventCallback, Promotion, Salvage, ignore_event
-from haop.engines.streaming import promotions, recovery, unconfirmed_standbys
+from haop.engines.streaming import candidates, promotions, recovery, unconfirmed_standbys
 from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.salvage import salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.history import History
 from haop.model.lsn import Lsn
+from haop.model.promotion import Accept, Verdict, after_salvage, most_advanced, standby_copies
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
-from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal, remedy, share_timeline_number
-from haop.model.text import size
+from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal, remedy
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
 from haop.project import losses
@@ -33,27 +35,18 @@ class PromotionPolicy:
     """When a standby may be promoted."""
 
     salvage: bool = True  # first replay the dead primary's WAL that the standby lacks
-    unconfirmed: frozenset[str] = frozenset()  # standbys that may lack acknowledged writes
-    archived: bool = False  # the archive has every acknowledged write, because commits waited for it
-    last_primaries: frozenset[str] = frozenset()  # the last primary; two if the last promotion may have failed
-    accept_loss: bool = False  # the operator's decision: promote even if acknowledged writes may be lost
+    accept: Accept = Accept.NOTHING
     flushed: tuple[str, int, Lsn] | None = None  # the primary, its timeline and its WAL, as the guard last saw them
 
     @classmethod
     def of(cls, members: Members, *, accept_loss: bool = False) -> Self:
-        """The policy according to `haop.toml` and the guard's state files."""
-        unconfirmed = unconfirmed_standbys.names(members.project)
-        return cls(
-            salvage=members.spec.guard.salvage,
-            unconfirmed=unconfirmed - {ARCHIVE},
-            archived=members.spec.zero_loss and ARCHIVE not in unconfirmed,
-            last_primaries=members.promotions.last_primaries,
-            accept_loss=accept_loss,
-        )
+        """The policy according to `haop.toml` and the operator."""
+        usual = Accept.NOTHING if members.spec.synchronous else Accept.LAST_COMMITS
+        return cls(salvage=members.spec.guard.salvage, accept=Accept.LOSS if accept_loss else usual)
 
 
 def plan(members: Members, status: ClusterStatus, to: str | None, policy: PromotionPolicy) -> Promotion:
-    """Fence every node that could start as a primary; promote the most advanced standby.
+    """Fence every node that could start as a primary; promote the most advanced standby, or `to`.
 
     If there are data of a dead primary, or an archive with all writes, the plan is not refused because a standby may
     lack writes: the salvage decides.
@@ -62,23 +55,57 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
         Refused: a primary answers; or acknowledged writes may be lost, and the operator has not accepted that.
         NoPrimary: no standby answers.
     """
-    if to and policy.accept_loss and _only_fenced_primaries_have_data(members, status, to):
-        return Promotion(to, (), reinstated=True)
-    chosen = candidate(status, to)
+    require_no_primary(status)
     # Fence everything that is not a standby for certain: a primary whose data were deleted may still be running.
-    fence = tuple(name for name in _unfenced(status) if members.role_of_data(name) is not Role.STANDBY)
-    fence += tuple(node.name for node in status.fence_broken)
-    if policy.accept_loss or (policy.salvage and (fence or _fenced_primaries(members, status) or policy.archived)):
-        may_choose = policy.salvage and to is None
-        return Promotion(chosen, fence, ready_sooner=ready_sooner(status, chosen) if may_choose else None)
-    if unreachable := _unreachable_standbys(members, status, to):
-        raise Refused(
-            f"{chosen} may lack acknowledged writes: no answer from {', '.join(unreachable)}",
-            hint=f"start what is down: haop up; or accept the loss: haop failover --to {chosen} --accept-loss",
-        )
-    if chosen in policy.unconfirmed:
-        raise Refused(f"{chosen} may lack acknowledged writes", hint=_hint(chosen))
-    return Promotion(chosen, fence)
+    roles = {name: members.role_of_data(name) for name in _unfenced(status)}
+    fence = (*(name for name in roles if roles[name] is not Role.STANDBY), *(n.name for n in status.fence_broken))
+    if to and to not in standby_copies(status) and _can_be_reinstated(members, status, to, policy):
+        return _plan_reinstatement(members, status, to, tuple(name for name in fence if name != to), policy)
+    if not status.standbys:
+        hint = candidates.hint_without_primary(members, status)
+        if any(role is Role.PRIMARY for role in roles.values()):
+            hint = "start the nodes: haop up"
+        raise NoPrimary("no standby answers: there is nothing to promote", hint=hint)
+    chosen = candidate(status, to)
+    verdict = candidates.of_standby(members, status, chosen, standby_copies(status), policy.accept, dead=fence)
+    if not verdict.allowed and (verdict.ahead or not (policy.salvage and _has_source(members, status, roles))):
+        raise Refused(str(verdict.risk), hint=candidates.hint(members, status, chosen, verdict))
+    sooner = ready_sooner(status, chosen) if policy.salvage and to is None else None
+    found = candidates.describe(members, status) if policy.accept is Accept.LOSS else {}
+    return Promotion(chosen, fence, ready_sooner=sooner, candidates=found)
+
+
+def _can_be_reinstated(members: Members, status: ClusterStatus, name: str, policy: PromotionPolicy) -> bool:
+    """Whether a node is a former primary that `haop up` does not start: it is fenced, or not known to be the last."""
+    if members.role_on_disk(name) is not Role.PRIMARY:
+        return False
+    if status.node(name).service.fenced:
+        return True
+    return (
+        policy.accept is Accept.LOSS and not candidates.of_former_primary(members, status, name, Accept.NOTHING).allowed
+    )
+
+
+def _plan_reinstatement(
+    members: Members, status: ClusterStatus, name: str, fence: tuple[str, ...], policy: PromotionPolicy
+) -> Promotion:
+    accept = Accept.LOSS if policy.accept is Accept.LOSS else Accept.NOTHING
+    verdict = candidates.of_former_primary(members, status, name, accept)
+    if not verdict.allowed:
+        error = Refused if status.standbys else NoPrimary
+        raise error(str(verdict.risk), hint=candidates.hint(members, status, name, verdict))
+    found = candidates.describe(members, status)
+    return Promotion(name, fence, reinstated=True, confirmed=verdict.risk is None, candidates=found)
+
+
+def _has_source(members: Members, status: ClusterStatus, roles: Mapping[str, Role | None]) -> bool:
+    """Whether a salvage has anything to read; `roles` are those of the nodes that are not fenced yet."""
+    return Role.PRIMARY in roles.values() or bool(_fenced_primaries(members, status)) or _is_archived(members)
+
+
+def _is_archived(members: Members) -> bool:
+    """Whether the archive has every acknowledged write, because commits waited for it."""
+    return members.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(members.project)
 
 
 class Failover:
@@ -116,8 +143,7 @@ class Failover:
         members, status = self._members, self._members.observe(self._silent)
         planned = plan(members, status, self._to, self._policy)
         if planned.reinstated:
-            recovery.reinstate(members, planned.node)
-            return planned
+            return self._reinstate(status, planned)
         with ThreadPoolExecutor(max_workers=len(status.nodes), thread_name_prefix="fence") as pool:
             fencing = {name: pool.submit(self._members.data.fence, name) for name in planned.fence}
             with self._members.connected(planned.node) as standby:
@@ -134,13 +160,30 @@ class Failover:
         with self._members.connected(best) as standby:
             return self._promote(standby, status, planned, self._salvage(standby, status, planned))
 
+    def _reinstate(self, status: ClusterStatus, planned: Promotion) -> Promotion:
+        members, name = self._members, planned.node
+        for each in (*planned.fence, name):  # its script may be waiting for a primary to follow
+            members.data.fence(each)
+        if not planned.confirmed:
+            own = candidates.former_primaries(members, status)[name].history
+            later = " or ".join(sorted(members.promotions.last_primaries - {name} or planned.fence)) or "another node"
+            why = f"{name} was made primary again without them"
+            loss = losses.Loss(
+                node=later, timeline=members.promotions.timeline, begin=own.end.position, end=None, why=why
+            )
+            losses.add(members.project, loss)
+            unconfirmed_standbys.forget(members.project)  # it describes the commits of another primary
+        recovery.reinstate(members, name)
+        return planned
+
     def _most_advanced(self, status: ClusterStatus) -> tuple[str, str | None]:
         """The standby to promote, now that every primary is fenced, and a standby that may be ready sooner.
 
         Raises:
-            HaopError: the operator's choice lacks WAL that another standby has; no standby was promoted.
+            HaopError: it no longer answers; no standby was promoted.
         """
         try:
+            require_no_primary(status)
             best = candidate(status, self._to)
         except Refused as error:
             raise HaopError(f"primary fenced; no standby promoted: {error.message}", hint=error.hint) from error
@@ -164,15 +207,10 @@ class Failover:
         if not self._policy.salvage:
             return ()
         members, name = self._members, planned.node
+        found: tuple[Salvage, ...]
         try:
-            dead = [*planned.fence, *_fenced_primaries(members, status)]
             highest = members.promotions.highest_timeline(status)
-            salvaged = salvage_wal(members.data, dead, name, standby, highest)
-            others = self._policy.last_primaries - {salvaged.node, name} if salvaged.complete else ()
-            if lost := [other for other in others if members.role_on_disk(other) is None]:
-                trouble = f"{' or '.join(lost)} was the last primary, and has no data"
-                salvaged = replace(salvaged, node=None, end=None, trouble=trouble)
-            found: tuple[Salvage, ...] = (salvaged,)
+            found = (salvaged := self._read_last_primary(standby, status, planned, highest, replay=True),)
             if not salvaged.complete and members.archive:
                 with suppress(HaopError):
                     members.data.unshare_files(name)  # it may have a damaged file of the same name
@@ -184,14 +222,28 @@ class Failover:
             self._note("salvaged", name)
         return found
 
+    def _read_last_primary(
+        self, standby: BoundedConnection, status: ClusterStatus, planned: Promotion, highest: int, *, replay: bool
+    ) -> Salvage:
+        """Compare the standby with the last primary's disk. The WAL of an earlier primary does not make it complete."""
+        members, recorded = self._members, self._members.promotions.last_primaries
+        # A node that is being cloned has no data, and was fenced only for safety.
+        fenced = [each for each in planned.fence if not recorded or each in recorded or members.role_on_disk(each)]
+        dead = [*fenced, *_fenced_primaries(members, status)]
+        salvaged = salvage_wal(members.data, dead, planned.node, standby, highest, replay=replay)
+        if salvaged.complete and (lost := candidates.last_primaries(members, status, read=dead) - {*dead}):
+            trouble = f"{' or '.join(sorted(lost))} was the last primary, and has no usable data"
+            return replace(salvaged, node=None, end=None, trouble=trouble)
+        return salvaged
+
     def _salvage_archive(self, standby: BoundedConnection, archive: ArchivedWal, name: str, highest: int) -> Salvage:
         """Salvage from the archive, which has every acknowledged write if commits waited for it."""
-        at = replication.standby_position(standby)
-        if self._policy.archived and archive.is_behind(at, highest):
+        at, archived = replication.standby_position(standby), _is_archived(self._members)
+        if archived and archive.is_behind(at, highest):
             here = at.received
             return Salvage(node=ARCHIVED, standby=name, begin=here, end=here, reached=here, seconds=0.0)
         salvaged = salvage_wal(archive, [ARCHIVED], name, standby, highest)
-        if salvaged.complete and not self._policy.archived:
+        if salvaged.complete and not archived:
             return replace(salvaged, end=None, trouble="commits did not wait for the archive")
         return salvaged
 
@@ -201,11 +253,13 @@ class Failover:
         """Promote the standby if it has all acknowledged writes, then repoint the others. If it fails, clean up."""
         done = replace(planned, salvaged=salvaged)
         try:
-            self._require_all_writes(status, done)
-            done = replace(done, confirmed=self._is_confirmed(status, done))
+            at = replication.standby_position(standby)
+            own = History(at.timeline, max([at.received, *(each.reached for each in salvaged)]), at.forks)
+            verdict = self._require_all_writes(status, done, own)
+            done = replace(done, confirmed=verdict.risk is None)
             if not done.complete:
                 self._record_loss(done)
-            if loss := self._known_loss(standby, done):
+            if verdict.risk and (loss := self._loss(standby, status, done, own, verdict)):
                 losses.add(self._members.project, loss)
             self._members.promote(standby, status, planned.node, self._note)
         except BaseException:
@@ -217,31 +271,58 @@ class Failover:
         self._clean_up(planned.node)
         return done
 
-    def _is_confirmed(self, status: ClusterStatus, done: Promotion) -> bool:
-        """Whether every commit waited for the standby. A complete salvage proves more, so then no disk is read."""
-        if not self._members.sync or done.node in self._policy.unconfirmed or (done.salvaged and done.complete):
-            return False
-        return not _unreachable_standbys(self._members, status, None)
+    def _require_all_writes(self, status: ClusterStatus, done: Promotion, own: History) -> Verdict:
+        """Apply the promotion rule to the standby, with the WAL that it has after the salvage.
 
-    def _known_loss(self, standby: BoundedConnection, done: Promotion) -> losses.Loss | None:
-        """The acknowledged WAL that the standby is known to lack, unless the operator has accepted its loss."""
-        if self._policy.accept_loss or done.confirmed or (done.salvaged and done.complete):
-            return None
-        at = replication.standby_position(standby)
-        reached = max([at.received, *(each.reached for each in done.salvaged)])
-        lost = partial(losses.Loss, timeline=at.timeline, begin=reached.position)
+        Raises:
+            HaopError: it may lack acknowledged writes, and that is not accepted.
+        """
+        members, copies = self._members, standby_copies(status)
+        complete = {ARCHIVE if each.node == ARCHIVED else str(each.node) for each in done.salvaged if each.complete}
+        if complete - {ARCHIVE}:  # the salvage has compared their timelines
+            complete |= members.promotions.last_primaries - copies.keys()
+        elif not complete:
+            copies = {**candidates.former_primaries(members, status), **copies}
+        copies = {name: replace(copy, eligible=False) if name in done.fence else copy for name, copy in copies.items()}
+        copies = after_salvage(copies, done.node, own, frozenset(complete))
+        verdict = candidates.of_standby(members, status, done.node, copies, self._policy.accept)
+        if not verdict.allowed:
+            reason = "; ".join([str(verdict.risk), *done.salvage_summaries])
+            hint = candidates.hint(members, members.observe(self._silent), done.node, verdict)
+            raise HaopError(f"primary fenced; no standby promoted: {reason}", hint=hint)
+        return verdict
+
+    def _loss(
+        self, standby: BoundedConnection, status: ClusterStatus, done: Promotion, own: History, verdict: Verdict
+    ) -> losses.Loss | None:
+        """The WAL that the standby lacks, or may lack; None if the last primary's disk shows that there is none."""
+        salvaged = done.salvaged
+        if not self._policy.salvage:
+            highest = self._members.promotions.highest_timeline(status)
+            salvaged = (self._read_last_primary(standby, status, done, highest, replay=False),)
+            if salvaged[0].complete and not verdict.ahead:
+                return None
+        lost = partial(losses.Loss, timeline=own.timeline, begin=own.end.position)
         why = f"{done.node} was promoted without them"
-        for each in done.salvaged:
-            if each.node and (each.end > reached if each.end else each.damaged):
+        for each in salvaged:
+            if each.node and (each.end > own.end if each.end else each.damaged):
                 kept = ARCHIVED if each.node == ARCHIVED else f"pg_wal of {each.node}, later in .haop/salvage/"
                 end = each.end.position if each.end else None
                 return lost(node=each.node, end=end, why=f"{why} ({each.trouble})", kept=kept)
         if self._policy.flushed:
             node, timeline, flushed = self._policy.flushed
-            if timeline == at.timeline and flushed > reached:
-                kept = f"pg_wal of {node}, later in .haop/salvage/"
-                return lost(node=node, end=flushed.position, why=f"{why}, and perhaps without later ones", kept=kept)
-        return None
+            if timeline == own.timeline and flushed > own.end:
+                return lost(
+                    node=node, end=flushed.position, why=f"{why}, and perhaps without later ones", kept=self._kept(node)
+                )
+        node = verdict.ahead or next(reversed(verdict.unknown), "the last primary")
+        return lost(node=node, end=None, why=str(verdict.risk), kept=self._kept(*verdict.unknown, node))
+
+    def _kept(self, *names: str) -> str | None:
+        """Where the WAL of these nodes may still be."""
+        nodes = [node.name for node in self._members.spec.nodes if node.name in names]
+        with_data = [name for name in nodes if self._members.role_on_disk(name)]
+        return f"pg_wal of {' or '.join(with_data)}, later in .haop/salvage/" if with_data else None
 
     def _record_loss(self, done: Promotion) -> None:
         """Audit the loss before the promotion, in case haop is killed. A full disk does not prevent the promotion."""
@@ -264,39 +345,6 @@ class Failover:
         except (HaopError, OSError) as error:
             self._note(f"cleanup failed: {error}", name)
 
-    def _require_all_writes(self, status: ClusterStatus, done: Promotion) -> None:
-        """Check that the standby has all acknowledged writes.
-
-        Raises:
-            HaopError: it may lack some, and the operator has not accepted the loss.
-        """
-        name = done.node
-        if self._policy.accept_loss or (done.salvaged and done.complete):
-            return
-        others = _unreachable_standbys(self._members, status, self._to)
-        reasons = [f"{other} does not answer, and may have more writes" for other in others]
-        if name in self._policy.unconfirmed:
-            reasons.append(f"{name} may lack acknowledged writes")
-        if reasons:
-            reason = "; ".join([*reasons, *done.salvage_summaries])
-            raise HaopError(f"primary fenced; no standby promoted: {reason}", hint=_hint(name))
-
-
-def _hint(name: str) -> str:
-    return f"start the missing nodes: haop up; or accept the loss: haop failover --to {name} --accept-loss"
-
-
-def _only_fenced_primaries_have_data(members: Members, status: ClusterStatus, name: str) -> bool:
-    """Whether no node answers, and all nodes with data, that one included, are fenced former primaries."""
-    if status.primaries or status.standbys or name not in _fenced_former_primaries(members, status):
-        return False
-    return all(node.service.fenced or members.role_on_disk(node.name) is None for node in status.nodes)
-
-
-def _fenced_former_primaries(members: Members, status: ClusterStatus) -> list[str]:
-    fenced = [node.name for node in status.nodes if node.service.fenced]
-    return [name for name in fenced if members.role_on_disk(name) is Role.PRIMARY]
-
 
 def _unfenced(status: ClusterStatus) -> list[str]:
     """Nodes that do not answer, but may be running."""
@@ -312,32 +360,12 @@ def _fenced_primaries(members: Members, status: ClusterStatus) -> list[str]:
 
     Not those that need a rebuild: they were already to follow a later primary, and their WAL was kept.
     """
-    gone = {n.name for n in status.nodes if isinstance(n, Unreachable) and not n.service.needs_rebuild}
-    return [name for name in _fenced_former_primaries(members, status) if name in gone]
+    gone = [n for n in status.nodes if isinstance(n, Unreachable) and n.service.fenced and not n.service.needs_rebuild]
+    return [node.name for node in gone if members.role_on_disk(node.name) is Role.PRIMARY]
 
 
-def _unreachable_standbys(members: Members, status: ClusterStatus, to: str | None) -> list[str]:
-    """Standbys that do not answer, and may have confirmed writes that the others lack; none if the operator chose."""
-    if to or not members.sync:
-        return []
-    return [name for name in _unfenced(status) if members.role_of_data(name) is Role.STANDBY]
-
-
-def candidate(status: ClusterStatus, to: str | None) -> str:
-    """The most advanced standby: the one with the highest timeline, then with the most received WAL.
-
-    Of several with the same WAL, the one with the least left to replay: it is ready first. haop gives each promotion a
-    higher timeline number. If two timelines have the same number, after promotions by hand, the operator must choose.
-
-    Args:
-        status: as observed.
-        to: the operator's choice; no other standby may have more WAL.
-
-    Raises:
-        Refused: a primary answers, or is running but refuses haop; or another standby has WAL that `to` lacks; or it is
-            unknown which standby is the most advanced.
-        NoPrimary: no standby answers.
-    """
+def require_no_primary(status: ClusterStatus) -> None:
+    """Refuse if a primary answers, or is running but refuses haop."""
     if status.primaries:
         name = status.primaries[0].name
         raise Refused(
@@ -346,38 +374,18 @@ def candidate(status: ClusterStatus, to: str | None) -> str:
         )
     if refusing := status.refusing_primary:
         raise Refused(f"{refusal(refusing)}; a failover only replaces a failed primary", hint=remedy(refusing))
-    standbys = status.standbys
-    if not standbys:
-        raise NoPrimary("no standby answers: there is nothing to promote", hint="see why: haop status")
-    best = max(standbys, key=lambda node: (*_wal_position(node), node.server.lsn))
-    if to is None:
-        _require_one_history(best, standbys)
-        return best.name
-    wanted = next((node for node in standbys if node.name == to), None)
-    if wanted is None:
-        raise Refused(f"{to} is not a standby that answers", hint="see why: haop status")
-    best = max((node for node in standbys if not share_timeline_number(node, wanted)), key=_wal_position)
-    if _wal_position(wanted) < _wal_position(best):
-        raise Refused(_loss_message(best, wanted), hint=f"haop failover --to {best.name}")
-    return to
 
 
-def _require_one_history(best: Reachable, standbys: tuple[Reachable, ...]) -> None:
-    if rival := next((node for node in standbys if share_timeline_number(node, best)), None):
-        raise Refused(
-            f"{best.name} and {rival.name} are on different timelines with the same number {best.server.timeline}: "
-            "haop cannot tell which of them has the last acknowledged writes",
-            hint=f"choose: haop failover --to {best.name}, or --to {rival.name}; WAL that only the other has is kept "
-            "when it rejoins",
-        )
+def candidate(status: ClusterStatus, to: str | None) -> str:
+    """The operator's choice, or the most advanced standby; of equal ones, that with the least left to replay.
 
-
-def _loss_message(best: Reachable, wanted: Reachable) -> str:
-    """A message about the writes that a promotion of `wanted` would lose."""
-    if best.server.timeline > wanted.server.timeline:
-        timelines = f"{best.name} is on timeline {best.server.timeline}, {wanted.name} on {wanted.server.timeline}"
-        return f"{timelines}: later writes would be lost"
-    return f"{best.name} has {size(best.server.wal_end - wanted.server.wal_end)} of WAL that {wanted.name} lacks"
+    Raises:
+        Refused: that standby does not answer, or none does.
+    """
+    for name in most_advanced(standby_copies(status)):
+        if to in {None, name}:
+            return name
+    raise Refused(f"{to} is not a standby that answers" if to else "no standby answers", hint="see why: haop status")
 
 
 def ready_sooner(status: ClusterStatus, most_advanced: str) -> str | None:
@@ -394,9 +402,7 @@ def ready_sooner(status: ClusterStatus, most_advanced: str) -> str | None:
 
 def _lacks_little(node: Reachable, best: Reachable) -> bool:
     missing_bytes = best.server.wal_end - node.server.wal_end
-    is_same_timeline = node.server.timeline == best.server.timeline and not share_timeline_number(node, best)
+    is_same_timeline = node.server.timeline == best.server.timeline and not History.of(node.server).is_rival(
+        History.of(best.server)
+    )
     return is_same_timeline and missing_bytes <= LARGE_BACKLOG_BYTES // 4
-
-
-def _wal_position(node: Reachable) -> tuple[int, int]:
-    return node.server.timeline, node.server.wal_end.position

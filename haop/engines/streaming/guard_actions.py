@@ -14,11 +14,12 @@ from haop.engines.streaming.members import Members
 from haop.engines.streaming.sync_standbys import SyncStandbys
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
+from haop.model.promotion import Accept
 from haop.model.server import Role, Slot
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
-from haop.project import guard_hold, intent, losses
+from haop.project import guard_hold, losses
 from haop.system.progress import NO_PROGRESS
 
 
@@ -63,9 +64,10 @@ class StreamingGuardOperations:
         self, note: EventCallback, *, silent: frozenset[str], certain: bool, flushed: tuple[str, int, Lsn] | None = None
     ) -> Promotion:
         """Like `haop failover`."""
-        members, policy = self._members, replace(PromotionPolicy.of(self._members), flushed=flushed)
+        members = self._members
+        policy = replace(PromotionPolicy.of(members), flushed=flushed)
         if not certain:
-            policy = replace(policy, unconfirmed=frozenset(node.name for node in members.spec.nodes))
+            policy = replace(policy, accept=Accept.NOTHING)
 
         def note_and_wait(event: str, node: str) -> None:
             note(event, node)
@@ -77,21 +79,8 @@ class StreamingGuardOperations:
             unconfirmed_standbys.settle(members.project, done.node)
         return done
 
-    def reinstate(self) -> tuple[str, ...]:
-        """Reinstate the only fenced node with a primary's data, or the one that an interrupted command was changing."""
-        members = self._members
-        names = [node.name for node in members.spec.nodes]
-        roles = {name: members.role_on_disk(name) for name in names}
-        fenced = tuple(name for name in names if members.runtime.state(name).fenced and roles[name] is Role.PRIMARY)
-        begun = intent.read(members.project)
-        if begun and begun.node in fenced:
-            recovery.recover(members, begun.node)
-        elif len(fenced) == 1 and all(roles[name] is not Role.PRIMARY for name in names if name not in fenced):
-            recovery.require_last(members, fenced[0])
-            recovery.settle(members, fenced[0])
-        else:
-            raise HaopError("cannot tell which node may be primary", hint="haop status")
-        return fenced
+    def reinstate(self) -> str:
+        return recovery.settle(self._members)
 
     def start_rejoin(self, node: str) -> str | None:
         """Replaces the node's data by a clone only if `haop.toml` allows it."""
@@ -146,9 +135,9 @@ def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:
     Raises:
         HaopError: only a rebuild would help, and it is not allowed.
     """
-    runtime, status = members.runtime, members.observe()
+    status = members.observe()
     if not status.primaries:
-        runtime.start(members.services()[name])
+        recovery.start_without_primary(members, name)
         return "started"
     primary = members.primary_for(status, name)
     slot = status.slot(members.spec.node(name).slot)

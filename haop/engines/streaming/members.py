@@ -21,17 +21,13 @@ from haop.errors import HaopError, Refused
 from haop.model import authentication
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
+from haop.model.history import History
 from haop.model.lsn import Lsn
+from haop.model.promotion import most_advanced, standby_copies
 from haop.model.server import Role
 from haop.model.service import Endpoint, HealthCheck, Kind, LogLine, Problem, Service, State, Volume
 from haop.model.settings import ARCHIVE, eligible_sync_names
-from haop.model.status import (
-    ClusterStatus,
-    Reachable,
-    have_unrelated_timelines,
-    no_primary_error,
-    share_timeline_number,
-)
+from haop.model.status import ClusterStatus, Reachable, have_unrelated_timelines, no_primary_error
 from haop.postgres import control, replication
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
@@ -157,16 +153,15 @@ class Members(Nodes):
         highest = self.promotions.highest_timeline(status)
         # Whether every acknowledged write so far is in the archive.
         archived = self.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(self.project)
-        unconfirmed_standbys.promoting(self.project, name, archived=archived)
+        standbys = [each for each in most_advanced(standby_copies(status)) if each != name and self.sync]
+        if self.spec.sync_strict and not standbys:
+            standbys = [node.name for node in self.spec.nodes if node.name != name]
+        synchronous = eligible_sync_names([*standbys, *([ARCHIVE] if archived else [])], standbys.index)
+        unconfirmed_standbys.promoting(self.project, name, synchronous)
         self.promotions.begin(name, highest + 1)
         note("promoting", name)
         if self.spec.synchronous:
-            standbys = [node.name for node in status.standbys if node.name != name and self.sync]
-            if self.spec.sync_strict and not standbys:
-                standbys = [node.name for node in self.spec.nodes if node.name != name]
-            ends = {node.name: -node.server.wal_end.position for node in status.standbys}  # the most advanced first
-            names = [*standbys, *([ARCHIVE] if archived else [])]
-            replication.set_synchronous(connection, eligible_sync_names(names, lambda each: (ends.get(each, 0), each)))
+            replication.set_synchronous(connection, synchronous)
         with replication.above_timeline(connection, highest):
             self._end_recovery(connection, name, note)
         note("promoted", name)
@@ -242,14 +237,13 @@ class Members(Nodes):
 
     def primary_for(self, status: ClusterStatus, node: str) -> str:
         """The primary for `node` to follow. Of two primaries, the one that is ahead; if neither is, the other one."""
-        primaries = sorted(status.primaries, key=lambda p: (p.server.timeline, p.server.lsn))
-        if not primaries:
+        if not status.primaries:
             raise no_primary_error(status, f"no primary for {node} to follow", "see why: haop status; or haop failover")
-        ahead = primaries[-1]
+        ahead, *others = status.primaries
         if ahead.name != node:
             return ahead.name
-        for other in primaries[:-1]:
-            if share_timeline_number(ahead, other):
+        for other in others:
+            if History.of(ahead.server).is_rival(History.of(other.server)):
                 return other.name
         raise Refused(f"{node} is the primary", hint="to make it a standby: haop switchover")
 

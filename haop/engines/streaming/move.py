@@ -1,10 +1,10 @@
 """`haop move` on a streaming cluster: retire it for another cluster, or take over from that cluster again."""
 
 from haop.engines.base import ignore_event
+from haop.engines.streaming import candidates
 from haop.engines.streaming.members import Members, shutdown_checkpoint, stop_cleanly
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.postgres import replication
@@ -117,7 +117,7 @@ def _former_primary(members: Members) -> str:
         HaopError: no node has such data.
     """
     names = [node.name for node in members.spec.nodes]
-    primaries = [name for name in names if members.role_on_disk(name) is Role.PRIMARY]
+    primaries = candidates.former_primaries(members, members.observe())
     begun = [name for name in names if members.role_on_disk(name) and not members.runtime.state(name).fenced]
     for name in (*primaries, *begun):
         return name

@@ -55,7 +55,7 @@ class Promotions:
 
     def highest_timeline(self, status: ClusterStatus) -> int:
         """The highest timeline in the record, on the servers that answer, and on the disks that are readable."""
-        highest = max([1, self._read().timeline, *(node.server.timeline for node in status.reachable)])
+        highest = max([self.timeline, *(node.server.timeline for node in status.reachable)])
         for name in self._nodes:
             try:
                 while self._has_history(name, highest + 1):
@@ -91,6 +91,11 @@ class Promotions:
         """Remove both records."""
         self._path.unlink(missing_ok=True)
         self._last.unlink(missing_ok=True)
+
+    @property
+    def timeline(self) -> int:
+        """The timeline of the last promotion that was begun."""
+        return max(1, self._read().timeline)
 
     @property
     def pending(self) -> str | None:

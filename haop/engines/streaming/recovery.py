@@ -2,9 +2,10 @@
 
 from contextlib import suppress
 
-from haop.engines.streaming import following
+from haop.engines.streaming import candidates, following
 from haop.engines.streaming.members import Members
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
+from haop.model.promotion import Accept
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
@@ -20,32 +21,54 @@ _START_SECONDS = 120.0
 def recover(members: Members, former: str) -> None:
     """Restore a primary after haop was killed while it stopped, broke or replaced the primary `former`.
 
-    If no promotion was begun, `former` becomes primary again, so that no writes are lost. If it is only stopped, the
-    next start of the cluster starts it.
-
-    Raises:
-        NoPrimary: another node may have been primary since, and its data are gone.
+    If it is fenced, the last primary starts again, so that no writes are lost. If its data are gone, nothing starts.
     """
     if former in {node.name for node in members.spec.nodes}:
         _undo_fault(members, former)
         if _has_no_primary(members) and members.runtime.state(former).fenced:
-            require_last(members, former)
-            settle(members, former)
+            with suppress(MayLoseWrites):  # the caller finds no primary, and names the way out
+                settle(members)
     repoint_standbys(members)
 
 
-def require_last(members: Members, name: str) -> None:
-    """Check that no other node was primary after this fenced one.
+class MayLoseWrites(NoPrimary):
+    """No node with a primary's data is known to have all acknowledged writes."""
+
+
+def require_last(members: Members, name: str | None = None) -> str:
+    """Check that a stopped node may start as the primary. Returns it; by default the most advanced former primary.
 
     Raises:
-        NoPrimary: another one may have been, and its data are gone.
+        MayLoseWrites: another node may have been primary since.
     """
-    for other in members.promotions.last_primaries - {name}:
-        if members.role_on_disk(other) is None:
-            raise NoPrimary(
-                f"cannot make {name} primary again: {other} may have been primary since, and its data are gone",
-                hint=f"accept the loss of its writes: haop failover --to {name} --accept-loss",
-            )
+    status = members.observe()
+    former = candidates.former_primaries(members, status)
+    if (name := name or next(iter(former), None)) is None or name not in former:
+        hint = candidates.hint_without_primary(members, status)
+        raise MayLoseWrites("no stopped node has the data of a primary", hint=hint)
+    verdict = candidates.of_former_primary(members, status, name, Accept.NOTHING)
+    if not verdict.allowed:
+        hint = candidates.hint(members, status, name, verdict)
+        raise MayLoseWrites(f"cannot make {name} primary again: {verdict.risk}", hint=hint)
+    return name
+
+
+def require_last_if_primary(members: Members, name: str) -> None:
+    """Like `require_last`, before any start without a primary. Restored data replace the history on purpose."""
+    if members.promotions.last_primaries - {name} and members.may_be_primary(name) and not members.data.replacing(name):
+        require_last(members, name)
+
+
+def start_without_primary(members: Members, name: str) -> None:
+    """Start a node in its last role. A standby must answer before a failover, even if it was about to rejoin."""
+    require_last_if_primary(members, name)
+    service = members.runtime.state(name)
+    can_follow = service.fenced and not service.needs_rebuild and not members.data.rebuilding(name)
+    if can_follow and members.role_on_disk(name) is Role.STANDBY:
+        members.runtime.stop(name)  # its script waits for a primary
+        if members.role_on_disk(name) is Role.STANDBY:
+            members.data.reinstate(name)
+    members.runtime.start(members.services()[name])
 
 
 def repoint_standbys(members: Members) -> None:
@@ -108,6 +131,7 @@ def reinstate(members: Members, name: str) -> None:
     others = [node.name for node in members.spec.nodes if node.name != name]
     if rival := next((n for n in others if members.may_be_primary(n)), None):
         raise Refused(f"cannot make {name} primary again: {rival} has a primary's data, too", hint="haop status")
+    members.promotions.settle(name)  # before it accepts writes: haop may be killed at any moment
     if runtime.state(name).fenced:
         members.data.reinstate(name)
     runtime.start(members.services()[name])
@@ -119,7 +143,6 @@ def reinstate(members: Members, name: str) -> None:
         hint=f"haop logs --node {name}",
         progress=lambda: members.work(name),
     )
-    members.promotions.settle(name)
 
 
 def accepts_writes(node: NodeStatus) -> bool:
@@ -134,25 +157,27 @@ def accepts_writes(node: NodeStatus) -> bool:
     return isinstance(node, Reachable) and not node.service.intruder
 
 
-def settle(members: Members, former: str, promoting: str | None = None) -> str:
-    """Reinstate the former primary; or the node whose promotion was begun, if that promotion completed.
+def settle(members: Members, promoting: str | None = None) -> str:
+    """Reinstate the last primary: the former one, or the node whose promotion was begun, if that promotion completed.
 
     Only the data of a stopped node are certain. So the node whose promotion was begun is fenced first: stopped before
     its promotion, it starts as a standby again.
 
     Args:
         members: of the cluster.
-        former: the former primary; it is stopped or fenced.
         promoting: the node whose promotion was begun; None: as the record says.
 
     Returns:
         The node that is primary.
+
+    Raises:
+        MayLoseWrites: the data of the last primary are gone.
     """
-    new = promoting or members.promotions.pending
-    if new and new in {node.name for node in members.observe().primaries}:
-        return new
-    if new and new != former:
-        members.data.fence(new)
-    primary = new if new and members.role_on_disk(new) is Role.PRIMARY else former
+    if new := promoting or members.promotions.pending:
+        if new in {node.name for node in members.observe().primaries}:
+            return new
+        if candidates.former_primaries(members, members.observe()):  # else it stays a candidate for a failover
+            members.data.fence(new)
+    primary = require_last(members)
     reinstate(members, primary)
     return primary

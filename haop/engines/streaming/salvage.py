@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 
 from haop.engines.base import Salvage
 from haop.errors import HaopError
+from haop.model.history import History
 from haop.model.lsn import Lsn
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
@@ -38,7 +39,13 @@ class _UnreadableError(HaopError):
 
 
 def salvage_wal(
-    data: Files, dead: Sequence[str], standby: str, connection: BoundedConnection, highest: int = 0
+    data: Files,
+    dead: Sequence[str],
+    standby: str,
+    connection: BoundedConnection,
+    highest: int = 0,
+    *,
+    replay: bool = True,
 ) -> Salvage:
     """Make a standby replay the WAL of the last primary that it lacks.
 
@@ -48,6 +55,7 @@ def salvage_wal(
         standby: the node that will be promoted.
         connection: to the standby.
         highest: the highest timeline of all promotions.
+        replay: if false, only find out what the standby lacks.
 
     Returns:
         What was replayed, and what is missing. It raises only if the standby does not answer. Then the standby may
@@ -64,7 +72,9 @@ def salvage_wal(
         end = wal.end(at.received)
         at = _await_receiver(connection, at, end)
         result = replace(result, begin=at.received, end=end, reached=max(at.received, min(at.replayed, end)))
-        if end > at.received:
+        if end > at.received and not replay:
+            result = replace(result, trouble="salvage is off in haop.toml")
+        elif end > at.received:
             files = [*_histories(at.timeline, timeline), *layout.names(at.received, end)]
             borrowed = data.share_files(node, [_WAL / name for name in files], standby)
             with replication.restoring_from(connection, borrowed):
@@ -80,6 +90,18 @@ def salvage_wal(
         is_damaged = isinstance(error, UnreadableWalError)
         result = replace(result, node=node_of_wal, trouble=_reason(error), damaged=is_damaged)
     return replace(result, seconds=SYSTEM_CLOCK.monotonic() - began)
+
+
+def history_on_disk(data: Files, name: str, highest: int) -> History:
+    """The timeline of a stopped primary, up to its first position.
+
+    Raises:
+        HaopError: its control file cannot be read.
+    """
+    timeline = _newest_timeline(data, name, control.parse(data.read(name, control.PATH) or b"").timeline, highest)
+    content = data.read(name, _WAL / f"{timeline:08X}.history") if timeline > 1 else None
+    history = History(timeline, Lsn(0), observe.forks((content or b"").decode(errors="replace")))
+    return replace(history, end=history.begin)
 
 
 def _reason(error: HaopError | OSError) -> str:

@@ -186,7 +186,7 @@ class Switchover:
         if self._runtime.state(self.plan.old).state is not State.STOPPED:
             self._members.data.fence(self.plan.old)  # its shutdown is stuck: kill it
         if self._promoting:
-            return recovery.settle(self._members, self.plan.old, self.plan.new)
+            return recovery.settle(self._members, self.plan.new)
         recovery.reinstate(self._members, self.plan.old)
         return self.plan.old
 

@@ -5,8 +5,9 @@ for only one specific standby: if that one is lost, another takes its place at o
 
 With `sync_strict`, the last standby is never removed: commits wait until it, or another one, confirms.
 
-The invariant, at every moment and whatever is killed: *a standby has every acknowledged write if it is not recorded as
-unconfirmed, is the most advanced of those that answer, and each one that does not answer is dispensable.* Therefore
+The invariant, at every moment and whatever is killed: *while one standby is recorded as confirmed, each acknowledged
+write is on a standby, and a standby that was removed has confirmed none after its recorded position.* The promotion
+rule (`haop.model.promotion`) rests on it. Therefore
 
 - a standby is recorded as unconfirmed before the primary stops waiting for it, and before it is made synchronous
   again: from then on it may confirm writes that the others lack;

@@ -11,7 +11,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop.errors import HaopError
+from haop.model.history import History
 from haop.model.lsn import Lsn
+from haop.model.promotion import Confirmations
 from haop.model.settings import ARCHIVE
 from haop.project import Project
 from haop.system import private_files, state_file
@@ -28,23 +30,25 @@ class Unconfirmed:
     lsn: Lsn | None = None
 
 
-def dispensable(unconfirmed: Mapping[str, Unconfirmed], timeline: int, reach: Lsn) -> frozenset[str]:
-    """The standbys that need not answer before a node with WAL up to `reach` is promoted without loss.
+def confirmations(project: Project, primaries: frozenset[str]) -> Confirmations:
+    """The record as the promotion rule needs it; `primaries` are the last primary, or those that may have been.
 
-    A synchronous standby must answer, and have no more WAL than that node. A standby that is no longer synchronous has
-    confirmed nothing past the position that the primary had when it was removed.
-
-    >>> gone = {"db2": Unconfirmed(timeline=1, lsn=Lsn(5)), "db3": Unconfirmed()}
-    >>> sorted(dispensable(gone, 1, Lsn(5))), sorted(dispensable(gone, 1, Lsn(4)))
-    (['db2'], [])
+    While a standby is recorded as confirmed, every commit waits for one of the standbys. Any of these may be the one,
+    except a standby that was removed: it has confirmed nothing after the position that the primary had then.
     """
-    return frozenset(
-        name
-        for name, standby in unconfirmed.items()
-        if standby.timeline is not None
-        and standby.lsn is not None
-        and timeline >= standby.timeline
-        and reach >= standby.lsn
+    if not project.spec.synchronous:
+        return Confirmations(primaries=primaries)
+    record, standbys = _read(project), frozenset(node.name for node in project.spec.nodes) - primaries
+    return Confirmations(
+        primaries=primaries,
+        standbys=standbys,
+        quorum=1 if record.confirmed & standbys else 0,
+        removed={
+            name: History(each.timeline, each.lsn)
+            for name, each in record.unconfirmed.items()
+            if each.timeline is not None and each.lsn is not None
+        },
+        archive=project.spec.zero_loss and ARCHIVE in record.confirmed,
     )
 
 
@@ -117,10 +121,11 @@ def confirmed(project: Project) -> frozenset[str]:
     return _read(project).confirmed
 
 
-def promoting(project: Project, node: str, *, archived: bool = False) -> None:
+def promoting(project: Project, node: str, synchronous: Collection[str]) -> None:
     """Record, before a promotion, that all other nodes may lack writes of the new primary.
 
-    The archive stays recorded if it has every write: the promotion may have to be repeated.
+    The promotion may have to be repeated. So the archive stays recorded if it has every write, and a standby that is
+    not among the `synchronous` ones of the new primary keeps the position at which it was removed.
 
     Raises:
         HaopError: the record can neither be written nor removed.
@@ -130,9 +135,9 @@ def promoting(project: Project, node: str, *, archived: bool = False) -> None:
         forget(project)
         return
     others = {each.name: Unconfirmed(since=_now()) for each in project.spec.nodes if each.name != node}
-    kept = {name: each for name, each in record.unconfirmed.items() if name == node}
+    kept = {name: each for name, each in record.unconfirmed.items() if name not in synchronous}
     try:
-        _write(project, _Record(record.confirmed & {node, *([ARCHIVE] if archived else [])}, {**others, **kept}))
+        _write(project, _Record(record.confirmed & {node, *({ARCHIVE} & {*synchronous})}, {**others, **kept}))
     except HaopError:
         forget(project)  # a full disk must not prevent a promotion
 

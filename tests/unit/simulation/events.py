@@ -1,39 +1,24 @@
-"""A search over the guard's decisions: random faults of a cluster and its guard, at random times.
+"""The faults of a simulated cluster, and an operator who follows haop's hints."""
 
-tests/unit/world.py checks these invariants at each step:
-
-- At most one node accepts writes.
-- A node is promoted only when every other node with a primary's data is fenced.
-- The promoted node has every acknowledged write if salvage could read all WAL of the dead primary. Otherwise writes
-  may be missing only if the guard had verified the candidate.
-- No two timelines have the same number.
-- No serving node is fenced, and the guard does nothing during maintenance.
-
-Once the faults have stopped for long enough, there is one primary, and all standbys follow it.
-"""
-
-import os
 from collections.abc import Callable
 from functools import partial
 
-import pytest
-from hypothesis import HealthCheck, Phase, example, given, seed, settings
-from hypothesis import strategies as st
-
+from haop.engines.base import ignore_event
+from haop.engines.streaming import candidates
+from haop.engines.streaming.failover import Failover, PromotionPolicy
+from haop.errors import HaopError
 from haop.guard.observations import Miss
 from haop.model.status import NoAnswer
-from tests.conftest import SEED
-from tests.unit.world import COMMAND, NO_WAL, PRIMARY, STANDBY, STEP, Guard, Server, World
+from haop.system.progress import NO_PROGRESS
+from tests.soak import repair_hints
+from tests.unit.simulation.engine import Engine
+from tests.unit.simulation.guard import Guard
+from tests.unit.simulation.world import COMMAND, NO_WAL, PRIMARY, STANDBY, STEP, Server, World
 
-pytestmark = pytest.mark.soak
-EXAMPLES = 20_000 if os.environ.get("HAOP_SOAK") else 400
-RECOVERY_SECONDS = 400.0
+RECOVERY_SECONDS = 200.0
 RESTART, PAUSED = COMMAND, "paused"
 
 Event = tuple[float, str, int]  # seconds after the previous event, its name, and its node (0: the primary)
-
-
-# --- Events
 
 
 def kill(world: World, node: Server) -> None:
@@ -89,20 +74,34 @@ def be_slow(world: World, node: Server) -> None:
     node.slow_until = world.now + 0.8
 
 
-def lose_the_disk(_: World, node: Server) -> None:
+def make_unreadable(_: World, node: Server) -> None:
     node.unreadable = True
 
 
 def damage_the_wal(_: World, node: Server) -> None:
     """Corrupt the WAL a few writes before its end: the standbys have what was sent; new writes lie past the damage."""
     if node.data == PRIMARY:
-        node.damaged = max(0, node.wal.length - 3)
+        node.damaged = max(node.wal.length - 3, *(fork.at.position + 1 for fork in node.wal.forks), 0)
 
 
-def delete_the_data(world: World, node: Server) -> None:
+def lose_the_disk(world: World, node: Server) -> None:
     world.die(node)
-    world.destroyed = world.destroyed or node.data == PRIMARY
+    world.destroyed = True
     node.data, node.wal, node.timeline, node.damaged = None, NO_WAL, 1, None
+
+
+def break_server(world: World, node: Server) -> None:
+    """Its server ends, and does not start again; its data are intact."""
+    node.broken = True
+    world.die(node)
+
+
+def fail_over_to(world: World, node: Server) -> None:
+    """`haop failover --to NODE --yes`, once the guard has ended its action."""
+    if world.maintenance == RESTART or (world.guard and world.guard.acting):
+        world.pending.append((world.now + STEP, partial(fail_over_to, world, node)))
+    else:
+        _fail_over(world, node.name, accept_loss=False)
 
 
 def refuse_promotion(_: World, node: Server) -> None:
@@ -189,9 +188,11 @@ EVENT_HANDLERS: dict[str, Callable[[World, Server], None]] = {
         block,
         clear_network_faults,
         be_slow,
-        lose_the_disk,
+        make_unreadable,
+        break_server,
+        fail_over_to,
         damage_the_wal,
-        delete_the_data,
+        lose_the_disk,
         refuse_promotion,
         start,
         terminate_sessions,
@@ -207,30 +208,22 @@ EVENT_HANDLERS: dict[str, Callable[[World, Server], None]] = {
         restart_the_guard,
     )
 }
-PAUSES = st.sampled_from((0.0, 0.125, 0.25, 0.375, 0.5, 0.75, 1.0, 2.0, 3.0, 6.0, 15.0, 30.0))
-# The events that begin most incidents get extra weight.
-EVENT_NAMES = st.sampled_from(
-    (
-        *sorted(EVENT_HANDLERS),
-        *("kill", "hang", "cut", "kill_the_guard", "start_the_guard", "serve_by_hand", "follow_another") * 2,
-    )
-)
-EVENTS = st.lists(st.tuples(PAUSES, EVENT_NAMES, st.integers(0, 2)), max_size=20)
 
 
-def simulate(count: int, *, auto_restart: bool, events: list[Event]) -> World:
-    """Apply the events, then clear all faults and give the cluster time to recover."""
-    world = World.of(count, auto_restart=auto_restart)
+def simulate(count: int, durability: str, *, auto_restart: bool, events: list[Event]) -> World:
+    """Apply the events to a healthy cluster that its guard has seen."""
+    nodes = {f"db{i}": Server(f"db{i}", STANDBY, process="up", follows="db1") for i in range(1, count + 1)}
+    nodes["db1"].data, nodes["db1"].follows = PRIMARY, ""
+    world = World(nodes, auto_restart, durability)
+    world.engine = Engine(world)
+    world.guard = Guard(world)
+    world.run(3.0)
     at = world.now
     for pause, what, which in events:
         at += pause
         world.pending.append((at, partial(_apply_event, world, what, which)))
     while world.pending:  # a command may wait for the guard
         world.run(STEP)
-    _clear_faults(world)
-    end = world.now + RECOVERY_SECONDS
-    while world.now < end and not world.healthy():
-        world.run(1.0)
     return world
 
 
@@ -240,51 +233,53 @@ def _apply_event(world: World, what: str, which: int) -> None:
     EVENT_HANDLERS[what](world, world.nodes[names[which % len(names)]])
 
 
-def _clear_faults(world: World) -> None:
+def recover(world: World) -> None:
+    """Clear all faults. The cluster must become healthy: by itself, or after the loss of a disk by haop's hints."""
     for node in world.nodes.values():
-        node.hung = node.cut = node.blocked = node.unreadable = False
+        node.hung = node.cut = node.blocked = node.unreadable = node.broken = False
         node.promotable = True
     if world.maintenance == PAUSED:
         world.maintenance = None
-    if world.guard is None:
+    if world.guard is None or world.guard_dies_next:
         world.guard = Guard(world)
+    if not wait_for(world, world.healthy) and world.destroyed:
+        if not any(node.data and not node.needs_rebuild for node in world.nodes.values()):
+            return
+        _follow_hints(world)
+        wait_for(world, world.healthy)
+    assert world.healthy(), world.describe()
 
 
-@seed(SEED)
-@settings(
-    max_examples=EXAMPLES,
-    deadline=None,
-    database=None,
-    suppress_health_check=[HealthCheck.too_slow],
-    phases=[Phase.explicit, Phase.generate, Phase.shrink],
-)
-@given(count=st.integers(2, 3), auto_restart=st.booleans(), events=EVENTS)
-# To become consistent, a standby needs WAL that the primary lost in its crash recovery.
-@example(
-    count=2,
-    auto_restart=False,
-    events=[(0.0, "damage_the_wal", 0), (0.0, "cut", 1), (0.0, "kill", 1), (6.0, "kill", 0)],
-)
-# The last primary's WAL is damaged, and an earlier primary waits for it: the last one is reinstated.
-@example(
-    count=3,
-    auto_restart=True,
-    events=[
-        (0.0, "block", 0),
-        (3.0, "kill", 2),
-        (0.0, "damage_the_wal", 1),
-        (0.75, "hang", 1),
-        (6.0, "hang", 0),
-        (15.0, "be_slow", 0),
-    ],
-)
-# A primary that has hung for half a minute resumes just when there is a candidate again.
-@example(
-    count=2,
-    auto_restart=True,
-    events=[(0.0, "block", 1), (0.0, "kill", 0), (0.0, "restart_the_guard", 0), (0.5, "hang", 0), (30.0, "block", 0)],
-)
-def test_random_faults_lose_no_write_and_leave_one_primary(count: int, auto_restart: bool, events: list[Event]) -> None:
-    world = simulate(count, auto_restart=auto_restart, events=events)
-    # If writes were, or may have been, only on a deleted disk, an operator has to accept the loss.
-    assert world.healthy() or world.destroyed or world.may_have_been_destroyed(), world.describe()
+def wait_for(world: World, condition: Callable[[], bool], seconds: float = RECOVERY_SECONDS) -> bool:
+    end = world.now + seconds
+    while world.now < end and not condition():
+        world.run(1.0)
+    return condition()
+
+
+def _follow_hints(world: World) -> None:
+    """Begin with the hint of `haop up`. The guard has long started what can be started."""
+    hint = candidates.hint_without_primary(world.engine, world.engine.status())
+    for _ in range(3):
+        *_, command = repair_hints.commands(hint, world.nodes)
+        to = command[command.index("--to") + 1] if "--to" in command else None
+        if not (hint := _fail_over(world, to, accept_loss="--accept-loss" in command)):
+            return
+
+
+def _fail_over(world: World, to: str | None, *, accept_loss: bool) -> str | None:
+    """`haop failover`; returns the hint of its error."""
+    before, world.maintenance = world.maintenance, COMMAND
+    world.accepted = world.accepted or accept_loss
+    try:
+        Failover(world.engine, to, PromotionPolicy.of(world.engine, accept_loss=accept_loss)).run(
+            NO_PROGRESS, ignore_event
+        )
+    except HaopError as error:
+        world.acts.append((world.now, f"failover --to {to}: {error.message}; {error.hint}"))
+        return error.hint
+    finally:
+        world.maintenance = before
+        if world.guard:
+            world.guard.view = world.guard.view.with_pause(COMMAND, world.now)
+    return None

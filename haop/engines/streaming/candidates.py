@@ -1,0 +1,141 @@
+"""Applies the promotion rule to a streaming cluster: gathers the record and each node's WAL, and words the way out."""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from haop.engines.streaming import salvage, unconfirmed_standbys
+from haop.engines.streaming.following import name_at
+from haop.engines.streaming.members import Members
+from haop.errors import HaopError
+from haop.model.history import History
+from haop.model.lsn import Lsn
+from haop.model.promotion import Accept, Copy, Verdict, may_promote, most_advanced, standby_copies
+from haop.model.server import Role
+from haop.model.status import ClusterStatus, Unreachable
+
+_ALL_WAL = Lsn(2**64 - 1)  # a primary's own disk has all WAL of its timeline
+
+
+def of_standby(
+    members: Members,
+    status: ClusterStatus,
+    name: str,
+    copies: Mapping[str, Copy],
+    accept: Accept,
+    *,
+    dead: Collection[str] = (),
+) -> Verdict:
+    """Whether a standby may be promoted.
+
+    Args:
+        members: of the cluster.
+        status: as observed.
+        name: of the standby.
+        copies: of the standbys that answer, and what was read of other nodes.
+        accept: the loss that is accepted.
+        dead: nodes that are already known not to have a standby's data; on Compose each look takes long.
+    """
+    primaries = last_primaries(members, status, read={*copies, *dead})
+    if not primaries:  # a release that did not record it, or a promotion by hand
+        upstreams = {name_at(members, node.server.upstream) for node in status.standbys if node.server.upstream}
+        former = {each for each, copy in copies.items() if not copy.eligible}
+        primaries = frozenset(former or upstreams - {node.name for node in status.standbys})
+    return may_promote(unconfirmed_standbys.confirmations(members.project, primaries), name, copies, accept)
+
+
+def of_former_primary(members: Members, status: ClusterStatus, name: str, accept: Accept) -> Verdict:
+    """Whether a stopped node with a primary's data may start as the primary."""
+    former = former_primaries(members, status)
+    own = replace(former[name].history, end=_ALL_WAL)
+    superseded = {each for each, copy in former.items() if copy.history.timeline < own.timeline}
+    was_promoted_by_hand = own.timeline > members.promotions.timeline
+    recorded = frozenset() if was_promoted_by_hand else last_primaries(members, status, read=former) - superseded
+    unfenced = {each for each, copy in former.items() if copy.eligible}
+    record = unconfirmed_standbys.confirmations(members.project, recorded | unfenced | {name})
+    return may_promote(record, name, {**former, **standby_copies(status), name: Copy(own)}, accept)
+
+
+def last_primaries(members: Members, status: ClusterStatus, read: Collection[str] = ()) -> frozenset[str]:
+    """The recorded last primaries, without a standby whose promotion has failed. `read` nodes need no second look."""
+    recorded = members.promotions.last_primaries - {node.name for node in status.standbys}
+    return frozenset(name for name in recorded if name in read or members.role_on_disk(name) is not Role.STANDBY)
+
+
+def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]:
+    """The nodes with a primary's data that do not answer, the most advanced first. The end of their WAL is not read.
+
+    Those that need a rebuild come last: a rewind may have left them files of a timeline whose WAL they do not have.
+    """
+    recorded = members.promotions.last_primaries
+    silent = [node for node in status.nodes if isinstance(node, Unreachable) or node.service.intruder]
+    copies = {
+        node.name: Copy(
+            History(0, Lsn(0)) if node.service.needs_rebuild else _history(members, node.name),
+            exact=False,
+            eligible=not node.service.fenced,
+        )
+        for node in sorted(silent, key=lambda node: node.name not in recorded)
+        if members.role_on_disk(node.name) is Role.PRIMARY
+    }
+    return {name: copies[name] for name in most_advanced(copies)}
+
+
+def _history(members: Members, name: str) -> History:
+    with suppress(HaopError, OSError):
+        return salvage.history_on_disk(members.data, name, members.promotions.timeline)
+    return History(0, Lsn(0))
+
+
+def describe(members: Members, status: ClusterStatus) -> dict[str, str]:
+    """What each node has, for the question before a loss."""
+    former = former_primaries(members, status)
+    found = {name: f"a standby, {copy}" for name, copy in standby_copies(status).items()}
+    for node in status.nodes:
+        if node.name in former:
+            timeline = former[node.name].history.timeline
+            found[node.name] = f"the data of a primary on timeline {timeline}" if timeline else "unusable data"
+        elif node.name not in found:
+            found[node.name] = "a standby that does not answer" if members.role_on_disk(node.name) else "no data"
+    return {node.name: found[node.name] for node in status.nodes}
+
+
+def hint(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -> str:
+    """The way out if a node may not become the primary. It names no loss of a more complete copy."""
+    if verdict.rival:
+        return (
+            f"choose: haop failover --to {name} --accept-loss, or --to {verdict.ahead}; WAL that only the other has is "
+            "kept when it rejoins"
+        )
+    if verdict.ahead:
+        is_fenced = status.node(verdict.ahead).service.fenced
+        is_standby = verdict.ahead in {node.name for node in status.standbys}
+        return f"haop failover --to {verdict.ahead}" if is_fenced or is_standby else f"start {verdict.ahead}: haop up"
+    accept = f"accept the loss: haop failover --to {name} --accept-loss"
+    if standbys := [each for each in verdict.unknown if _has_standby_data(members, each)]:
+        wait = f"wait until {' and '.join(standbys)} has started and replayed its WAL: haop up, then haop failover"
+        return f"{wait}; only if that is impossible, {accept}"
+    return f"bring back the disk of {' or '.join(verdict.unknown) or 'the last primary'}, then haop up; or {accept}"
+
+
+def _has_standby_data(members: Members, name: str) -> bool:
+    return name in {node.name for node in members.spec.nodes} and members.role_on_disk(name) is Role.STANDBY
+
+
+def hint_without_primary(members: Members, status: ClusterStatus) -> str:
+    """The way out if no node is the primary, or would start as the only one."""
+    former = former_primaries(members, status)
+    if status.standbys and not any(copy.eligible for copy in former.values()):
+        return "promote the most advanced standby: haop failover"
+    if name := next(iter(former), None):
+        verdict = of_former_primary(members, status, name, Accept.NOTHING)
+        if verdict.allowed:
+            return f"make {name} primary again: haop failover --to {name}"
+        if any(each in former for each in verdict.unknown) and not verdict.ahead:
+            return (
+                f"{name} has the latest timeline; to lose the others' writes: haop failover --to {name} --accept-loss"
+            )
+        return hint(members, status, name, verdict)
+    if standbys := [node.name for node in status.nodes if _has_standby_data(members, node.name)]:
+        return f"start {' or '.join(standbys)}: haop up; if that fails, see why: haop logs --node {standbys[0]}"
+    return "no node has data; restore a backup: haop up --from-backup"

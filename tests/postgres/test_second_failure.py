@@ -1,0 +1,147 @@
+"""Three synchronous nodes, and a second failure before the first is repaired: no acknowledged write is lost.
+
+Local only: tests/unit/simulation searches the timings, and tests/soak runs such histories on Compose, too.
+"""
+
+import json
+
+import pytest
+
+from haop.engines.streaming import unconfirmed_standbys
+from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, SyncStandbys
+from haop.guard import process
+from haop.guard.actions import Actions
+from haop.guard.problems import Problems
+from haop.operations import failover
+from haop.project import intent, losses
+from haop.system.waiting import wait_until
+from tests import support
+
+ROWS = "SELECT count(*) FROM paid"
+
+
+@pytest.fixture
+def shop(folder):
+    with support.running(support.make_project(folder / "shop", nodes=3, durability="sync")) as cluster:
+        support.sql(cluster, "db1", "CREATE TABLE paid (id int)")
+        yield cluster
+
+
+@pytest.fixture
+def run(shop, haop):
+    return lambda *words: haop("-C", str(shop.project.root), *words)
+
+
+def commit_that_only_db2_confirms(shop):
+    support.cut_stream(shop, "db3")
+    support.sql(shop, "db1", "INSERT INTO paid SELECT generate_series(1, 100)")
+
+
+def lose_disk(shop, node):
+    shop.runtime.kill(node)
+    support.delete_data(shop, node)
+
+
+@pytest.mark.core
+def test_neither_a_marker_nor_a_name_promotes_a_standby_that_may_lack_writes(shop, run):
+    commit_that_only_db2_confirms(shop)
+    shop.runtime.kill("db2")
+    shop.runtime.data.readmit("db2")  # as the guard does before it starts a standby
+    lose_disk(shop, "db1")
+    for named in ((), ("--to", "db3")):
+        refused = run("failover", *named, "--yes")
+        assert (refused.code, "db2 may have confirmed" in refused.err) == (2, True)
+    assert "db2: a standby that does not answer" in run("failover", "--accept-loss", "--dry-run").err
+
+    assert "haop failover" in run("up").err
+    wait_until(lambda: failover_plan(run) == "db2", deadline=60, waiting_for="db2 to replay its WAL")
+    assert run("failover", "--to", "db3", "--accept-loss", "--yes").code == 2, "db2 has more, and could be promoted"
+    run("failover", "--yes")
+    assert support.sql(shop, "db2", f"{ROWS} HAVING NOT pg_is_in_recovery()") == [(100,)]
+    assert run("up").code == 0
+
+
+def failover_plan(run):
+    return json.loads(run("failover", "--dry-run", "--json").out or "{}").get("new_primary")
+
+
+def test_the_guard_starts_the_standby_that_has_the_last_writes(folder):
+    with support.running(support.make_project(folder / "shop", nodes=3, durability="sync", guard=True)) as shop:
+        process.stop(shop.project)
+        support.sql(shop, "db1", "CREATE TABLE paid (id int)")
+        commit_that_only_db2_confirms(shop)
+        shop.runtime.kill("db2")
+        shop.runtime.data.readmit("db2")
+        shop.runtime.start(shop.engine.services()["db2"])
+        lose_disk(shop, "db1")
+        shop.runtime.kill("db2")
+        shop.runtime.data.readmit("db2")
+        process.ensure(shop.project)
+        primary = wait_until(lambda: shop.engine.observe().primary, deadline=90, waiting_for="a failover")
+        assert (primary.name, support.sql(shop, "db2", ROWS), losses.read(shop.project)) == ("db2", [(100,)], [])
+
+
+def test_a_confirming_standby_without_data_needs_an_accepted_loss_that_is_reported(shop, run):
+    commit_that_only_db2_confirms(shop)
+    for node in ("db2", "db1"):
+        lose_disk(shop, node)
+    assert run("failover", "--yes").code == 2
+    assert run("failover", "--accept-loss", "--yes").code == 3
+    assert "commits-lost" in run("status", "--json").out
+
+
+def test_a_standby_that_was_removed_does_not_block_the_failover(shop):
+    shop.runtime.kill("db3")
+    standbys = SyncStandbys(support.streaming(shop))
+    standbys.reconcile(shop.engine.observe(), 0.0)
+
+    def is_removed():
+        standbys.reconcile(shop.engine.observe(), 1.0 + DEGRADE_SECONDS)
+        return unconfirmed_standbys.read(shop.project)["db3"].lsn
+
+    wait_until(is_removed, deadline=30, waiting_for="the position at which db3 was removed")
+    support.sql(shop, "db1", "INSERT INTO paid SELECT generate_series(1, 100)")
+    lose_disk(shop, "db1")
+    assert failover.execute(shop, None, lambda *_: None).confirmed
+    assert (support.sql(shop, "db2", ROWS), losses.read(shop.project)) == ([(100,)], [])
+
+
+@pytest.mark.parametrize("by", ["guard", "up", "hint"])
+def test_the_later_of_two_fenced_primaries_starts_again(shop, run, by):
+    shop.runtime.kill("db1")
+    second = failover.execute(shop, "db2", lambda *_: None).node
+    support.sql(shop, second, "INSERT INTO paid SELECT generate_series(1, 100)")
+    shop.runtime.data.fence(second)
+    lose_disk(shop, "db3")
+    if by == "hint":
+        assert "haop failover --to db2\n" in run("up").err
+        assert run("failover", "--to", "db1", "--yes").code == 4
+        assert run("failover", "--to", "db2", "--yes").code == 0
+    else:
+        intent.begin(shop.project, "switchover", "db1")  # of a command that was killed before db1 had rejoined
+        if by == "guard":
+            Actions(shop, Problems()).reinstate("no standby answers")
+    assert run("up").code == 0
+    assert (support.primary_of(shop), support.sql(shop, "db2", ROWS)) == ("db2", [(100,)])
+
+
+def test_up_does_not_start_an_earlier_primary_that_has_lost_its_marker(shop, run):
+    shop.runtime.kill("db1")
+    failover.execute(shop, "db2", lambda *_: None)
+    support.sql(shop, "db2", "INSERT INTO paid SELECT generate_series(1, 100)")
+    for node in ("db2", "db3"):
+        lose_disk(shop, node)
+    shop.runtime.data.reinstate("db1")
+    refused = run("up")
+    assert (refused.code, "haop failover --to db1 --accept-loss" in refused.err) == (4, True)
+    assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 0
+    assert "commits-lost" in run("status", "--json").out
+
+
+def test_a_standby_that_is_being_cloned_does_not_spoil_a_salvage(shop):
+    commit_that_only_db2_confirms(shop)
+    lose_disk(shop, "db2")
+    shop.runtime.kill("db1")
+    shop.runtime.start(shop.engine.services()["db2"])  # it waits for a primary to clone
+    assert failover.execute(shop, None, lambda *_: None).complete
+    assert support.sql(shop, "db3", ROWS) == [(100,)]
