@@ -1,20 +1,26 @@
-"""Files of running and stopped containers: through Docker's archives, or directly in the volume's folder."""
+"""Files of running and stopped containers: through Docker's archives, or directly in the volume's folder.
+
+Docker packs a file in steps: it takes the size, writes the header, opens the file, and copies that many bytes. If the
+file changes in between, Docker reports no error. The archive is empty or cut short, or has only the start of the new
+content.
+"""
 
 import io
 import json
 import tarfile
 from base64 import b64decode
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from http import HTTPStatus
 from itertools import chain
 from pathlib import PurePosixPath
-from typing import IO, Any, Protocol, cast
+from typing import IO, Any, Protocol, TypeVar, cast
 
 import docker
-from docker.errors import NotFound
-from urllib3.exceptions import HTTPError
+from requests import Response
+from urllib3.exceptions import HTTPError, ReadTimeoutError
 
 from haop.docker.engine import run_inside, translate_errors
 from haop.docker.host_volume import DirectAccessError, HostVolume
@@ -25,6 +31,23 @@ from haop.system import files
 _WRITE = 'umask 077; printf %s "$2" >"$3"; mv "$3" "$1"'
 
 _CHUNK = 2**17
+_ATTEMPTS = 8  # not a deadline: a file on a failing disk is cut short, too, and a failover must not wait for it
+
+T = TypeVar("T")
+
+
+class _ChangedError(HaopError):
+    """An archive does not have the whole file or folder."""
+
+    def __init__(self, service: str, path: PurePosixPath, why: object) -> None:
+        hint = "try again; if the file does not change meanwhile, check its disk and Docker's log"
+        super().__init__(f"cannot read {path} in {service}: {why}", hint=hint)
+
+
+@dataclass(frozen=True, slots=True)
+class _Archive:
+    content: tarfile.TarFile  # a stream: it can be read once
+    stat: Mapping[str, Any]  # of the path, from before it was packed
 
 
 class Finder(Protocol):
@@ -58,16 +81,27 @@ class ContainerFiles:
         if volume := self.host_volume(service, path):
             with suppress(DirectAccessError):
                 return volume.read(path)
-        with translate_errors(f"read {path} in {service}"):
-            try:
-                chunks, _ = self._containers.client.get_archive(self._containers.id(service), str(path))
-            except NotFound:
-                self._containers.require(service)
-                return None
-            with tarfile.open(fileobj=io.BytesIO(files.whole(chunks, path))) as archive:
-                member = archive.next()
-                file = archive.extractfile(member) if member and member.isfile() else None
-                return file.read() if file else b""
+        steady_size: int | None = None
+
+        def attempt() -> bytes | None:
+            nonlocal steady_size
+            size_before, steady_size = steady_size, None
+            with self._archive(service, path) as archive:
+                if not archive:
+                    return None
+                file = archive.content.extractfile(member) if (member := _first(archive.content)).isfile() else None
+                if not file:
+                    return b""
+                content = files.whole(iter(lambda: file.read(_CHUNK), b""), path)
+            after = self._stat(service, path)
+            if after and archive.stat["size"] == len(content) == after["size"]:
+                steady_size = len(content)
+                # A file that is rewritten in place, as the control file is, may have a new time at each attempt.
+                if archive.stat["mtime"] == after["mtime"] or steady_size == size_before:
+                    return content
+            raise _ChangedError(service, path, "it changes while it is read")
+
+        return _until_whole(attempt)
 
     def size(self, service: str, path: PurePosixPath) -> int | None:
         """The size of a file in bytes; None if it does not exist. Ten times as fast as reading it."""
@@ -84,12 +118,28 @@ class ContainerFiles:
 
     def links(self, service: str, folder: PurePosixPath) -> Mapping[str, str]:
         """The symbolic links in a folder of a container, with their targets. The folder must be small."""
-        if self._stat(service, folder) is None:
-            return {}
-        with translate_errors(f"read {folder} in {service}"):
-            chunks, _ = self._containers.client.get_archive(self._containers.id(service), str(folder))
-            with tarfile.open(fileobj=io.BytesIO(files.whole(chunks, folder))) as archive:
-                return {PurePosixPath(member.name).name: member.linkname for member in archive if member.issym()}
+
+        def targets(members: Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]) -> Mapping[str, str]:
+            return {PurePosixPath(member.name).name: member.linkname for member, _ in members if member.issym()}
+
+        return self.read_folder(service, folder, targets)
+
+    def read_folder(
+        self,
+        service: str,
+        folder: PurePosixPath,
+        consume: Callable[[Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]], T],
+    ) -> T:
+        """Pass the entries below a folder, with the content of each file, to `consume`; none if it does not exist.
+
+        If the archive is cut short, the iteration raises, and `consume` is called again with all entries.
+        """
+
+        def attempt() -> T:
+            with self._archive(service, folder) as archive:
+                return consume(_members(archive.content) if archive else iter(()))
+
+        return _until_whole(attempt) if self._stat(service, folder) else consume(iter(()))
 
     def write(self, service: str, path: PurePosixPath, text: str, spare_file: PurePosixPath) -> bool:
         """Write a file in a running or stopped container; the user postgres can read it.
@@ -202,24 +252,33 @@ class ContainerFiles:
                 self._containers.require(service)
                 return None
             answer.raise_for_status()
-            return dict(json.loads(b64decode(answer.headers["X-Docker-Container-Path-Stat"])))
+            return _stat_of(answer)
 
     def read_chunks(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """The bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read."""
+        """The bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read.
+
+        Raises:
+            HaopError: a large file was cut short. It cannot be read again: the caller has its first bytes.
+        """
         if volume := self.host_volume(service, path):
             with suppress(DirectAccessError):
-                yield from volume.read_chunks(path, offset)
-                return
-        with self._archive(service, path) as archive:
-            if not archive:
-                return
-            with tarfile.open(fileobj=archive, mode="r|", bufsize=_CHUNK) as unpacked:
-                member = unpacked.next()
-                file = unpacked.extractfile(member) if member and member.isfile() else None
-                while file and offset and (skipped := file.read(min(offset, _CHUNK))):
-                    offset -= len(skipped)
-                while file and (chunk := file.read(_CHUNK)):
+                for chunk in volume.read_chunks(path, offset):
+                    offset += len(chunk)
                     yield chunk
+                return
+        if (size := self.size(service, path)) is None:
+            return
+        if size <= _CHUNK:
+            if rest := (self.read(service, path) or b"")[offset:]:
+                yield rest
+            return
+        with self._archive(service, path) as archive:
+            member = archive.content.next() if archive else None
+            file = archive.content.extractfile(member) if archive and member and member.isfile() else None
+            while file and offset and (skipped := file.read(min(offset, _CHUNK))):
+                offset -= len(skipped)
+            while file and (chunk := file.read(_CHUNK)):
+                yield chunk
 
     def copy(self, service: str, paths: Sequence[PurePosixPath], to: str, folder: PurePosixPath) -> None:
         """Copy files into a folder of another container; creates the folder, and skips files that do not exist.
@@ -234,20 +293,20 @@ class ContainerFiles:
                 return
         with translate_errors(f"copy files from {service} to {to}"):
             self.require_no_link(to, folder)
-            stream = self._packed(service, paths, folder.name)
-            self._containers.client.put_archive(self._containers.id(to), str(folder.parent), stream)
+            put = partial(self._containers.client.put_archive, self._containers.id(to), str(folder.parent))
+            _until_whole(lambda: put(self._packed(service, paths, folder.name)))
 
     def _packed(self, service: str, paths: Sequence[PurePosixPath], folder: str) -> Generator[bytes, None, None]:
         """A tar stream of a folder with these files, created while they are read. The folder gets their owner."""
         for path in paths:
             with self._archive(service, path) as archive:
                 if archive:
-                    with tarfile.open(fileobj=archive, mode="r|", bufsize=_CHUNK) as unpacked:
-                        yield from _repacked(unpacked, folder)
+                    yield from _repacked(archive.content, folder)
         yield bytes(tarfile.RECORDSIZE)
 
     @contextmanager
-    def _archive(self, service: str, path: PurePosixPath) -> Iterator[IO[bytes] | None]:
+    def _archive(self, service: str, path: PurePosixPath) -> Iterator[_Archive | None]:
+        """None if the path does not exist."""
         client = self._containers.client
         url = f"{client.base_url}/v{client.api_version}/containers/{self._containers.id(service)}/archive"
         with translate_errors(f"read {path} in {service}"):
@@ -261,14 +320,46 @@ class ContainerFiles:
             )
             with closing(answer):
                 if answer.status_code == HTTPStatus.NOT_FOUND:
+                    self._containers.require(service)
                     yield None
                     return
                 answer.raise_for_status()
                 try:
-                    yield cast("IO[bytes]", answer.raw)
-                except (HTTPError, tarfile.TarError) as error:
+                    with tarfile.open(fileobj=cast("IO[bytes]", answer.raw), mode="r|", bufsize=_CHUNK) as content:
+                        yield _Archive(content, _stat_of(answer))
+                except tarfile.TarError as error:
+                    raise _ChangedError(service, path, f"Docker's archive is incomplete ({error})") from error
+                except ReadTimeoutError:
+                    raise  # Docker does not answer
+                except HTTPError as error:
                     hint = "check Docker: docker info"
                     raise HaopError(f"cannot read {path} in {service}: {error}", hint=hint) from error
+
+
+def _until_whole(attempt: Callable[[], T]) -> T:
+    for _ in range(_ATTEMPTS - 1):
+        with suppress(_ChangedError):
+            return attempt()
+    return attempt()
+
+
+def _stat_of(answer: Response) -> dict[str, Any]:
+    return dict(json.loads(b64decode(answer.headers["X-Docker-Container-Path-Stat"])))
+
+
+def _first(archive: tarfile.TarFile) -> tarfile.TarInfo:
+    if not (member := archive.next()):
+        raise tarfile.ReadError("it is empty")
+    return member
+
+
+def _members(archive: tarfile.TarFile) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]:
+    for member in archive:
+        yield member, archive.extractfile(member) if member.isfile() else None
+    # tarfile takes the end of the data between two members for the end of the archive. That is two empty blocks, of
+    # which it has read the first.
+    if archive.fileobj.read(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE):
+        raise tarfile.ReadError("it has no end mark")
 
 
 def packed(contents: Mapping[PurePosixPath, str]) -> bytes:

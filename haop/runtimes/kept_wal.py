@@ -44,22 +44,21 @@ def discard(folder: Path, names: Sequence[str]) -> None:
 
 def collect_from_container(containers: "Containers", name: str, folder: PurePosixPath, into: Path) -> Sequence[str]:
     """Copy the WAL from a running or stopped container, as a tar stream; returns the names that were copied."""
+    found: set[str] = set()
+
+    def store_all(members: Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]) -> Sequence[str]:
+        while found:  # of an attempt that was cut short
+            shutil.rmtree(into / found.pop())
+        for member, content in members:
+            parts = PurePosixPath(member.name).parts
+            if content and len(parts) == 3 and not parts[1].startswith(".") and ".." not in parts:
+                found.add(parts[1])
+                _store(content, into / parts[1] / parts[2])
+        return sorted(found)
+
     if containers.files.size(name, folder) is None:  # the usual case
         return []
-    from haop.docker.engine import translate_errors  # noqa: PLC0415 - slow import, only needed to talk to Docker
-
-    found: set[str] = set()
-    with translate_errors(f"read {folder} in {name}"):
-        chunks, _ = containers.client.get_archive(containers.id(name), str(folder), chunk_size=_CHUNK)
-        with tarfile.open(fileobj=_Stream(chunks), mode="r|") as archive:  # type: ignore[call-overload]  # it only reads
-            for member in archive:
-                path = PurePosixPath(member.name)
-                if len(path.parts) == 3 and not path.parts[1].startswith(".") and ".." not in path.parts:
-                    content = archive.extractfile(member) if member.isfile() else None
-                    if content:
-                        _store(content, into / path.parts[1] / path.parts[2])
-                        found.add(path.parts[1])
-    return sorted(found)
+    return containers.files.read_folder(name, folder, store_all)
 
 
 def discard_in_container(containers: "Containers", name: str, folder: PurePosixPath, names: Sequence[str]) -> None:
@@ -76,17 +75,3 @@ def _store(content: IO[bytes], path: Path) -> None:
         shutil.copyfileobj(content, file, _CHUNK)
         file.flush()
         os.fsync(file.fileno())
-
-
-class _Stream:
-    """Chunks as a file that can be read once, from start to end."""
-
-    def __init__(self, chunks: Iterator[bytes]) -> None:
-        self._chunks = chunks
-        self._rest = b""
-
-    def read(self, count: int) -> bytes:
-        while len(self._rest) < count and (chunk := next(self._chunks, b"")):
-            self._rest += chunk
-        content, self._rest = self._rest[:count], self._rest[count:]
-        return content

@@ -43,9 +43,8 @@ class ContainerFence:
             return ""
         if size > fence_marker.MAX_BYTES:
             return fence_marker.UNKNOWN
-        return fence_marker.parse(
-            (self._containers.files.read(name, self._marker) or b"").decode(errors="replace").strip()
-        )
+        content = self._containers.files.read(name, self._marker)  # the node script may have removed it meanwhile
+        return "" if content is None else fence_marker.parse(content.decode(errors="replace").strip())
 
     def fence(self, name: str, *, damaged: bool) -> None:
         """Disable restarts, kill the container, write the marker, flush it: in this order, each verified.
