@@ -19,6 +19,7 @@ from haop.errors import HaopError, Refused
 from haop.model import settings as session
 from haop.postgres.connection import query
 from haop.runtimes import work
+from haop.system.files import shipped
 from haop.system.programs import run
 from haop.system.progress import Work
 from haop.system.waiting import NO_LIMIT_SECONDS, wait_for_call, wait_until
@@ -30,8 +31,11 @@ _STOP_SECONDS, _ANSWER_SECONDS = 600, 120.0
 _BACKUP = re.compile(r"backup|pg_dump|pgdump|barman|wal-g|pgbackrest", re.IGNORECASE)  # in an image or a command
 _SHARED_NETWORKS = {"bridge", "host", "none"}
 
-_RUN_SQL, _MOVE, _MOVE_BACK = (
-    (Path(__file__).parent / name).read_text(encoding="utf-8") for name in ("ask.sh", "move.sh", "move_back.sh")
+_RUN_SQL = Path(__file__).with_name("ask.sh").read_text(encoding="utf-8")
+_MOVE, _MOVE_BACK = (
+    (shipped("templates") / "common/lib.sh").read_text(encoding="utf-8")
+    + Path(__file__).with_name(name).read_text(encoding="utf-8")
+    for name in ("move.sh", "move_back.sh")
 )
 # These override settings of the server, the database or the role that could make a session fail.
 _OPTIONS = {"PGOPTIONS": session.options(session.superuser_settings(15))}

@@ -3,6 +3,7 @@
 # PG_VERSION is moved first: without it no server starts there, and the image's entrypoint creates no new database in a
 # folder that is not empty. BEFORE and AFTER are relative to /volume, "." is its root; NOTE is the file that stays
 # there.
+# haop puts templates/common/lib.sh before this script.
 set -eu
 cd /volume
 moving=$AFTER.adopting
@@ -30,7 +31,7 @@ if [ ! -s "$AFTER/PG_VERSION" ]; then
     fi
     if [ ! -e "$AFTER.adopted.conf" ]; then
         cp -p "$moving/postgresql.auto.conf" "$AFTER.adopted.conf.new"
-        sync
+        flush .
         mv "$AFTER.adopted.conf.new" "$AFTER.adopted.conf"
     fi
     : >"$moving/postgresql.auto.conf"
@@ -39,4 +40,4 @@ if [ ! -s "$AFTER/PG_VERSION" ]; then
 fi
 if [ "$BEFORE" != . ]; then mkdir -p "$BEFORE"; fi
 printf '%s\n' "haop moved the data directory to $AFTER in this volume; it now belongs to the cluster $CLUSTER." >"$BEFORE/$NOTE"
-sync
+flush .

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Undoes move.sh. After an interruption, run it again. PG_VERSION is moved last: without it no server starts there.
 # BEFORE and AFTER are relative to /volume; NOTE is the file that move.sh has left; SLOTS are the cluster's slots.
+# haop puts templates/common/lib.sh before this script.
 set -eu
 cd /volume
 if [ -s "$AFTER/PG_VERSION" ] && [ -e "$AFTER.adopted.conf" ]; then
@@ -19,7 +20,7 @@ if [ -s "$AFTER/PG_VERSION" ]; then
     done
     chown "$(stat -c %u:%g "$AFTER/PG_VERSION")" "$BEFORE"
     chmod 700 "$BEFORE"
-    sync
+    flush .
     mv "$AFTER/PG_VERSION" "$BEFORE/"
 fi
 if [ ! -s "$BEFORE/PG_VERSION" ]; then
@@ -28,4 +29,4 @@ if [ ! -s "$BEFORE/PG_VERSION" ]; then
 fi
 if [ -d "$AFTER" ]; then rmdir "$AFTER"; fi
 rm -f "$BEFORE/$NOTE"
-sync
+flush .

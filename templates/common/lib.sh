@@ -28,7 +28,14 @@ auth_options() {  # connection options that keep the password from an unauthenti
 }
 
 # One sync of the file system is faster than the thousand fsyncs of initdb and pg_basebackup, and as durable.
-flush() { sync -f "$1" 2>/dev/null || sync; }
+# A failure ends the script, also where set -e is off: the kernel reports a lost write once, so a second try would pass.
+# A plain sync cannot report one. It is used only where -f fails on /dev/null, too: sync or the kernel lacks it.
+flush() {
+    if flush_error=$(sync -f "$1" 2>&1); then return; fi
+    if ! sync -f /dev/null 2>/dev/null; then sync; return; fi
+    printf 'flush: error: cannot flush %s to disk: %s\n' "$1" "$flush_error" >&2
+    exit 74
+}
 
 # The byte position of an LSN such as 0/3000148.
 position() { printf '%s' "$((0x${1%/*} << 32 | 0x${1#*/}))"; }

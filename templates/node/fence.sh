@@ -1,8 +1,10 @@
 # --- The fence marker and the seal of fenced data.
 
 write_marker() {  # text: replaces the fence marker atomically
-    printf '%s\n' "$1" >"$fence.new"
-    mv "$fence.new" "$fence"
+    if ! { printf '%s\n' "$1" >"$fence.new" && mv "$fence.new" "$fence"; }; then
+        rm -f "$fence.new"
+        refuse "cannot write the fence marker $fence"
+    fi
     flush "$fence"
 }
 
@@ -43,7 +45,9 @@ read_marker() {
         fenced) refuse "fenced: another node was promoted; make this node a standby: haop rejoin $HAOP_NODE" ;;
         rewinding) refuse "an interrupted pg_rewind left $PGDATA unusable: haop rebuild $HAOP_NODE" ;;
         damaged) refuse "fenced: another node was promoted, and the WAL here is damaged; a fresh clone is needed: haop rebuild $HAOP_NODE" ;;
-        stranded) refuse "$(cat "$fence.why" || echo "its data can neither follow nor be rewound: haop rebuild $HAOP_NODE")" ;;
+        stranded)
+            if grep -qs "haop rebuild $HAOP_NODE" "$fence.why"; then refuse "$(cat "$fence.why")"; fi  # a full disk cuts it short
+            refuse "its data can neither follow nor be rewound: haop rebuild $HAOP_NODE" ;;
         rejoin | reinstate | restored | rebuild | 'rebuild '*) ;;
         *) if [ -e "$fence" ]; then refuse "fenced: $fence has an unknown text; make this node a standby: haop rejoin $HAOP_NODE"; fi ;;
     esac

@@ -60,7 +60,8 @@ await_shutdown() {
 
 # Unlogged tables are not in the WAL. The primary has written them out when it shut down.
 copy_unlogged() {
-    (cd "$PGDATA" && find base -name '*_init') | while read -r fork; do
+    init_forks=$(cd "$PGDATA" && find base -name '*_init')
+    for fork in $init_forks; do
         table=$PGDATA/${fork%_init}
         for file in "$table" "$table".* "$table"_fsm* "$table"_vm*; do
             if [ -f "$file" ]; then cp -p "$file" "$old/${fork%/*}/"; fi
@@ -75,8 +76,10 @@ require_same_end() {  # the primary's data directory
 }
 
 keep_settings() {  # those of ALTER SYSTEM, of the image and of init scripts
-    grep -Ev '^(primary_conninfo|primary_slot_name|synchronous_standby_names|synchronized_standby_slots|haop[.]before_)' \
-        "$PGDATA/postgresql.auto.conf" >"$work/postgresql.auto.conf" || true
+    altered=$PGDATA/postgresql.auto.conf
+    if [ ! -e "$altered" ]; then altered=/dev/null; fi
+    sed -E '/^(primary_conninfo|primary_slot_name|synchronous_standby_names|synchronized_standby_slots|haop[.]before_)/d' \
+        "$altered" >"$work/postgresql.auto.conf"
     for name in haop-image.conf haop-initial.conf; do
         if [ -f "$PGDATA/$name" ]; then cp "$PGDATA/$name" "$work/"; fi
     done

@@ -35,9 +35,11 @@ put_back() {
 record_identity() {  # data directory: nodes refuse data with another system identifier
     if [ -z "$HAOP_CLUSTER" ]; then return; fi  # Patroni has it in etcd
     control_value "$1" 'Database system identifier' >"$HAOP_CLUSTER/system_identifier.new"
+    if [ ! -s "$HAOP_CLUSTER/system_identifier.new" ]; then fail "the control file of $1 cannot be read"; fi
     own "$HAOP_CLUSTER/system_identifier.new"
     flush "$HAOP_CLUSTER"
     mv "$HAOP_CLUSTER/system_identifier.new" "$HAOP_CLUSTER/system_identifier"
+    flush "$HAOP_CLUSTER"  # it may be on another disk than the data
 }
 
 make_node_data() {  # data directory
