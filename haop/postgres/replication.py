@@ -228,14 +228,16 @@ def above_timeline(connection: BoundedConnection, highest: int) -> Iterator[None
     """Make a standby that is promoted within this block choose a timeline number above `highest`.
 
     When the standby looks for the history file of a number that it does not have, it gets a placeholder. So it neither
-    follows that timeline nor takes its number. At the end, all settings changed for the promotion are restored.
+    follows that timeline nor takes its number. At the end, all settings changed for the promotion are restored. If the
+    promotion fails, the node script removes the placeholders: a standby cannot start with them.
     """
     own = standby_position(connection).timeline
     if highest > own:
         row = connection.execute("SHOW restore_command").fetchone()
         before = str(row[0]) if row and row[0] else "false"
         others = "|".join(f"{timeline:08X}.history" for timeline in range(own + 1, highest + 1))
-        placeholder = f'test ! -f "pg_wal/%f" && echo "{_PLACEHOLDER}" >"%p"'
+        # On a full disk the file stays empty, which serves as well. A failure would tell the server to take the number.
+        placeholder = f'test ! -f "pg_wal/%f" && {{ echo "{_PLACEHOLDER}" >"%p" || test -e "%p"; }}'
         override(connection, "restore_command", f"case %f in {others}) {placeholder} ;; *) {before} ;; esac")
     try:
         yield

@@ -54,7 +54,7 @@ clone() {
 # renames if they are interrupted.
 rebuild() {
     system=$(control_value "$PGDATA" 'Database system identifier')
-    if [ -n "$system" ] && [ -f "$identity" ] && [ "$system" != "$(cat "$identity")" ]; then
+    if [ -n "$system" ] && [ -s "$identity" ] && [ "$system" != "$(cat "$identity")" ]; then
         refuse "$PGDATA belongs to another cluster (system identifier $system)"
     fi
     before=${marker#rebuild} before=${before# }

@@ -45,8 +45,7 @@ note_recovery_as_saved() {  # crash recovery has added only checkpoints, which t
 # directory.
 truncate_at_forks() {
     size=$(control_value "$PGDATA" 'Bytes per WAL segment')
-    printf '%s\n' "$history" | while read -r timeline lsn _; do
-        case $timeline in '' | *[!0-9]*) continue ;; esac
+    printf '%s\n' "$history" | forks | while read -r timeline lsn; do
         at=$(position "$lsn")
         file=$(segment_name "$timeline" "$at") offset=$((at % size))
         if [ ! -f "$PGDATA/pg_wal/$file" ]; then continue; fi
@@ -81,6 +80,7 @@ save_damaged_wal() {
         list_segments
         copy_segments
         name_saved_wal "$mine" "$damaged" "$to" -lost
+        flush "$discarded"
     fi
     log_line WARNING "WAL, $damaged to $to, is missing: it is damaged, and its transactions are lost"
     unseal

@@ -15,7 +15,13 @@ initialise() {
         child=
     fi
     flush "$side"
-    control_value "$side" 'Database system identifier' >"$identity.new"
-    mv "$identity.new" "$identity"
+    record_identity "$(control_value "$side" 'Database system identifier')"
     mv "$side" "$PGDATA"
+}
+
+record_identity() {  # system identifier: replaces the file atomically, because all nodes refuse data with another one
+    if ! { [ "$1" ] && printf '%s\n' "$1" >"$identity.$HAOP_NODE" && mv "$identity.$HAOP_NODE" "$identity"; }; then
+        rm -f "$identity.$HAOP_NODE"
+        refuse "cannot write $identity"
+    fi
 }

@@ -46,7 +46,7 @@ find_primary() {
         read -r role timeline system has_slot has_spaces serves_all <<ANSWER
 $answer
 ANSWER
-        if [ -f "$identity" ] && [ "$system" != "$(cat "$identity")" ]; then
+        if [ -s "$identity" ] && [ "$system" != "$(cat "$identity")" ]; then
             refuse "$name belongs to another cluster (system identifier $system)"
         fi
         if [ "$timeline" -gt "$highest" ]; then highest=$timeline; fi

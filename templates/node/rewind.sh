@@ -59,7 +59,7 @@ prepare_to_follow() {  # sets diverged if a rewind is needed
     primary_serves_all=  # the rest may take minutes, in which a receiver may leave
     if crashed_at_fork; then
         replay_to_fork
-        if has_reached_fork && ! has_unlogged_file_names; then
+        if is_replayed_to_fork; then
             erase_record_at_fork
             rm -rf "$PGDATA"/pg_replslot/*  # as pg_rewind does: through its old slot, a diverged standby would stream from here
             return
@@ -110,8 +110,11 @@ do_rewind() {
 flush_rewound() {
     if [ -z "$on_linux" ]; then flush "$PGDATA"; return; fi
     # After a clean shutdown only these files have changed. A flush of the whole disk would wait for the busy primary's.
-    if [ -z "$diverged" ] && [ "$(control_value "$PGDATA" 'Database cluster state')" = 'shut down' ] &&
-        sync "$PGDATA/postgresql.auto.conf" "$PGDATA/standby.signal" "$PGDATA/" 2>/dev/null; then return; fi
+    if [ -z "$diverged" ] && [ "$(control_value "$PGDATA" 'Database cluster state')" = 'shut down' ]; then
+        why=$(sync "$PGDATA/postgresql.auto.conf" "$PGDATA/standby.signal" "$PGDATA/" 2>&1) ||
+            refuse "cannot flush the settings of a standby: $why"
+        return
+    fi
     for part in "$PGDATA" "$PGDATA/pg_wal" "$PGDATA"/pg_tblspc/*; do  # each may be on another disk
         if [ -d "$part" ] && ! why=$(sync -f "$part/" 2>&1); then refuse "cannot flush the rewound data: $why"; fi
     done

@@ -7,8 +7,8 @@ check_identity() {
     system=$(control_value "$PGDATA" 'Database system identifier')
     if [ -z "$system" ]; then
         refuse "$PGDATA/global/pg_control is missing or unreadable; if another node is primary: haop rebuild $HAOP_NODE"
-    elif [ ! -f "$identity" ]; then
-        printf '%s\n' "$system" >"$identity"
+    elif [ ! -s "$identity" ]; then
+        record_identity "$system"
     elif [ "$system" != "$(cat "$identity")" ]; then
         refuse "$PGDATA belongs to another cluster (system identifier $system)"
     fi
@@ -43,6 +43,7 @@ is_ahead() {
 prepare_standby() {
     if [ -z "$in_container" ]; then refuse_external_tablespaces "$HAOP_NODE" "$spaces_here"; fi
     mine=$(replayed_timeline)
+    remove_unused_timelines
     if [ -z "$primary" ]; then
         raise_settings "$PGDATA"
         log_decision follow "the last known primary; no primary answers$raised_note"

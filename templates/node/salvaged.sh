@@ -1,21 +1,32 @@
 # --- A crashed primary whose WAL ends where the new primary's timeline begins, as after a complete salvage.
 # It needs no pg_rewind and no checkpoint of the primary: only recovery that writes no WAL, which crash recovery would.
 
+log_rewind_needed() { log_line LOG "pg_rewind is needed: $1"; }
+
 # Whether this node crashed as the primary, and its last record ends at the fork. Sets last_record, its LSN.
 crashed_at_fork() {
     if [ "$mine" -ge "$primary_timeline" ] || [ -f "$PGDATA/standby.signal" ] || was_shut_down_cleanly; then return 1; fi
-    if [ "$spaces$spaces_here" ]; then return 1; fi  # their folders are created and removed before the WAL is written
+    if [ "$spaces$spaces_here" ]; then  # their folders are created and removed before the WAL is written
+        log_rewind_needed 'the cluster has tablespaces'
+        return 1
+    fi
     read_history
     find_fork "$mine"
-    if [ "$own" != " $mine " ] || ! list_segments; then return 1; fi
+    if [ "$own" != " $mine " ]; then log_rewind_needed "timeline $mine is not in the history of $primary"; return 1; fi
+    if ! list_segments; then log_rewind_needed "no segment here has WAL at the fork, $fork"; return 1; fi
     find_end
-    if [ "$damaged" ] || [ "$(position "$to")" -ne "$(position "$fork")" ]; then return 1; fi
+    if [ "$damaged" ]; then log_rewind_needed "the WAL is damaged at $damaged"; return 1; fi
+    if [ "$(position "$to")" -ne "$(position "$fork")" ]; then
+        log_rewind_needed "the WAL ends at $to, not at the fork, $fork"
+        return 1
+    fi
     # Reading a whole segment takes long. After a segment switch the pages before the segment have no records.
     at=$(position "$fork")
     for near in "$((at - 65536))" "$((at / size * size))"; do
         last_record=$(waldump "$mine" "$near" | sed -n '$s|^rmgr: [^:]*:[^:]*: *[0-9]*, lsn: \([0-9A-F/]*\),.*|\1|p')
         if [ "$last_record" ]; then return; fi
     done
+    log_rewind_needed "the last record before the fork, $fork, cannot be read"
     false
 }
 
@@ -31,7 +42,7 @@ replay_to_fork() {
     : >"$PGDATA/recovery.signal"  # PostgreSQL flushes the data directory before it recovers
     lift_seal
     recover_without_clients "$PGDATA" -c restore_command=false -c "recovery_target_timeline=$mine" \
-        -c "recovery_target_lsn=$target" -c recovery_target_inclusive=on || true
+        -c "recovery_target_lsn=$target" -c recovery_target_inclusive=on || true  # see is_replayed_to_fork
     reseal
 }
 
@@ -39,8 +50,16 @@ forget_replay() {
     if [ -e "$PGDATA/$replaying" ]; then rm -f "$PGDATA/recovery.signal" "$PGDATA/$replaying"; fi
 }
 
-has_reached_fork() {
-    [ "$(position "$(control_value "$PGDATA" 'Minimum recovery ending location')")" -eq "$(position "$fork")" ]
+# Whether the data can follow the primary after replay_to_fork, whose output is in result. The server's exit code does
+# not tell: a replay that reaches the fork may end with an error.
+is_replayed_to_fork() {
+    if [ "$(position "$(control_value "$PGDATA" 'Minimum recovery ending location')")" -ne "$(position "$fork")" ]; then
+        printf '%s\n' "$result"
+        why=$(printf '%s\n' "$result" | sed -n 's/.*PANIC:  //p; s/.*FATAL:  //p' | head -n 1)
+        log_rewind_needed "the replay of its own WAL did not reach the fork, $fork (${why:-its output is above})"
+        return 1
+    fi
+    if has_unlogged_file_names; then log_rewind_needed 'a data file has a number that the WAL has not reserved'; return 1; fi
 }
 
 # A file may be written before its WAL. If its number is not among the OIDs that the WAL has reserved, the new primary

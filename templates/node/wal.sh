@@ -44,17 +44,26 @@ valid_pages_of_segment() {  # file, position of the segment
         awk -v at="$2" '$1 == at + (NR - 1) * 8192 { printf "%.0f\n", $1 }'
 }
 
+# Whether a segment's first page has a wrong address, segment size or magic number. No magic number at all is the work
+# of erase_record_at_fork.
+has_damaged_header() {  # file, position of the segment, position of a valid page in it
+    if [ -z "$(valid_pages "$1" "$2" 8192)" ] || [ "$(($(od -A n -t u4 -j 32 -N 4 "$1")))" -ne "$size" ]; then return; fi
+    magic=$(($(od -A n -t u2 -N 2 "$1")))
+    [ "$magic" -ne 0 ] && [ "$magic" -ne "$(($(od -A n -t u2 -j "$(($3 - $2))" -N 2 "$1")))" ]
+}
+
 # Whether a valid record follows after the end of the WAL. A server writes in order, so the WAL in between is damaged.
-# Valid pages are not enough: a killed server may have started a long record. Sets to, the end of the last page.
+# Valid pages are not enough: a killed server may have started a long record. But they must do after a damaged segment
+# header, behind which pg_waldump reads no record. Sets to, the end of the last page.
 continues_after_end() {  # timeline, file of the last segment, its position
     beyond=$(valid_pages_of_segment "$2" "$3" | awk -v end="$(position "$to")" '$1 >= end')
+    if [ -z "$beyond" ]; then return 1; fi
+    last_page=$(printf '%s\n' "$beyond" | tail -n 1)
+    if has_damaged_header "$2" "$3" "$last_page"; then to=$(lsn_of "$((last_page + 8192))"); return; fi
     # The first pages may all belong to one long record, which ends at an invalid page.
     after_gap=$(printf '%s\n' "$beyond" | awk 'NR > 1 && $1 != last + 8192 { gap = 1 } gap && count++ < 4; { last = $1 }')
     for page in $(printf '%s\n' "$beyond" | sed 4q) $after_gap $(printf '%s\n' "$beyond" | tail -n 4); do
-        if has_record "$1" "$page"; then
-            to=$(lsn_of "$(($(printf '%s\n' "$beyond" | tail -n 1) + 8192))")
-            return
-        fi
+        if has_record "$1" "$page"; then to=$(lsn_of "$((last_page + 8192))"); return; fi
     done
     false
 }

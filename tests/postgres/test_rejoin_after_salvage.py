@@ -1,5 +1,6 @@
 """A crashed primary whose WAL the new one has: it follows without pg_rewind, and nothing grows with the failovers."""
 
+import re
 from contextlib import closing
 
 import pytest
@@ -98,6 +99,8 @@ def test_wal_that_is_damaged_before_the_fork_needs_a_rebuild(fresh):
     with pytest.raises(HaopError, match="its WAL is damaged or missing from"):
         rejoin.rejoin(fresh, "db1", ignore_event)
     assert fresh.runtime.state("db1").needs_rebuild
+    log = [line.message for line in fresh.runtime.logs(["db1"])]
+    assert any(re.match(r"haop: pg_rewind is needed: the replay .* did not reach .* \(.+\)", line) for line in log)
 
 
 @only_local  # the node script is the same in a container
@@ -121,6 +124,7 @@ def test_node_that_is_killed_between_replay_and_rewind_is_still_rewound(shop, fo
     runtime.data.readmit(old)
     runtime.start(shop.engine.services()[old])
     wait_until(lambda: not runtime.data.rejoining(old), deadline=60, waiting_for="the node script to end")
+    assert any("pg_rewind is needed: a data file" in line.message for line in shop.runtime.logs([old]))
     assert "in archive recovery" in support.run_shell_on_node(shop, old, 'LC_ALL=C pg_controldata -D "$PGDATA"')
     assert rejoin.rejoin(shop, old, ignore_event).startswith("rewind: ")
     await_same(shop, "reused", new, old)

@@ -143,16 +143,22 @@ def test_valid_pages_of_a_recycled_segment(tmp_path: Path, programs: str) -> Non
     assert found.split() == [str(begin + offset) for offset in offsets]
 
 
-UNDETECTED = pytest.mark.xfail(reason="pg_waldump reads no record of a segment with an invalid header", strict=True)
-
-
-@pytest.mark.parametrize("hole", [*HOLES.values(), pytest.param(segment_header, marks=UNDETECTED)], ids=[*HOLES, None])
+@pytest.mark.parametrize("hole", [*HOLES.values(), segment_header], ids=[*HOLES, None])
 def test_node_script_finds_damage(written: Written, tmp_path: Path, hole: Callable[[Written], int]) -> None:
     before = written.store(tmp_path / "before", written.cut(hole(written)))
     wal = written.store(tmp_path / "pg_wal", written.zeroed(hole(written)))
     to, damaged = find_end(written, tmp_path)
     assert damaged == before.end(Lsn(written.start))
     assert 0 <= to - wal.end(Lsn(written.start)) < PAGE, "the end of the last page"
+
+
+@pytest.mark.parametrize("offset", [0, 34], ids=["magic number", "segment size"])
+def test_node_script_finds_a_wrong_byte_in_a_segment_header(written: Written, tmp_path: Path, offset: int) -> None:
+    before = written.store(tmp_path / "before", written.cut(written.third))
+    content = bytearray(written.content)
+    content[written.third - written.base + offset] ^= 0x55
+    written.store(tmp_path / "pg_wal", bytes(content))
+    assert find_end(written, tmp_path)[1:] == [before.end(Lsn(written.start))]
 
 
 @pytest.mark.parametrize("fault", ["missing segment", "missing pg_waldump"])

@@ -55,23 +55,19 @@ def test_segment_name(text: str, size: int) -> None:
     assert name == WalLayout(system=1, segment=size, page=8192, timeline=26).name(lsn.position // size)
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
-        pytest.param(
-            text,
-            id=name,
-            marks=[pytest.mark.xfail(reason="fork_of prints an end that was never reached", strict=True)]
-            if name.startswith("restore to before")
-            else [],
-        )
-        for name, (_, text) in HISTORIES.items()
-    ],
-)
+@pytest.mark.parametrize("text", [text for _, text in HISTORIES.values()], ids=HISTORIES)
 def test_fork_of_each_timeline(text: str) -> None:
     found = call(NODE, 'for each in $(seq 13); do echo "$each $(fork_of "$each")"; done', history=text)
     ends = {int(row[0]): row[1] for line in found.splitlines() if (row := line.split())[1:]}
     assert ends == {fork.timeline: str(fork.at) for fork in forks(text)}
+
+
+def test_fork_of_a_restored_node_is_not_an_end_that_it_never_reached(tmp_path: Path) -> None:
+    """This node was restored to 0/3000148; the primary left timeline 1 later."""
+    (tmp_path / "pg_wal").mkdir()
+    (tmp_path / "pg_wal/00000003.history").write_text(HISTORIES["restore to before a fork"][1])
+    primary = {"history": "1\t0/4000000\tpromoted\n", "primary_timeline": 4}
+    assert call(NODE, 'find_fork 3; echo "$fork"', PGDATA=tmp_path, **primary) == "0/3000148"
 
 
 @each_history
