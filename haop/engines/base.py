@@ -63,7 +63,7 @@ class Salvage:
         if self.complete and not self.bytes:
             return f"{self.standby} already had all WAL of {self.node}"
         span = f"{self.begin} to {self.reached}"
-        salvaged = f"salvaged {self.bytes} bytes of WAL of {self.node}, {span}, in {self.seconds:.2f} s"
+        salvaged = f"salvaged {self.bytes} bytes of WAL of {self.node or 'an earlier primary'}, {span}, in {self.seconds:.2f} s"
         if self.complete:
             return salvaged
         if self.missing_bytes is None:

@@ -16,7 +16,7 @@ Invariants, checked by `decide` itself for every decision that it makes:
 Two guarantees come from elsewhere: the engine fences and verifies before it promotes, and a lock allows one guard.
 
 No guard relies on what an earlier one knew about the primary. A new guard takes the node that answers as primary, else
-the one unfenced node with a primary's data. If all such nodes are fenced, it completes the failover that was begun.
+the one unfenced node with a primary's data. If all such nodes are fenced, or there is none, it fails over.
 """
 
 from dataclasses import dataclass
@@ -57,7 +57,7 @@ class FailOver:
     """Fence every node that could be primary, salvage WAL, promote the most advanced standby."""
 
     what: ClassVar[str] = "failover"  # the action's name in the audit trail, as in the other decisions
-    old: str | None  # the failed primary; None: it is fenced already, and no standby was promoted
+    old: str | None  # the failed primary; None: it is fenced already, or has no data
     why: str
     candidate_verified: bool  # a standby streamed until the failure; else no loss is accepted, even with async
 
@@ -216,6 +216,8 @@ def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision |
         return _failover(view, None, why, now, candidate_verified=view.candidate_verified)
     if decision := _start_standby(view, now):
         return decision
+    if candidates(view, None, now)[0] and now - max(view.began, view.watched_since) > UNKNOWN_SECONDS:
+        return _failover(view, None, "no primary: no node has the data of one", now, candidate_verified=False)
     quiet = now - max(view.began, view.watched_since, *(node.answered for node in view.nodes.values()))
     if dead and quiet > UNKNOWN_SECONDS and not _in_backoff(view.failures, now):
         return Reinstate(f"{names} is fenced, and no standby has answered for {quiet:.0f} s")
