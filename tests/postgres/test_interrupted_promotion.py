@@ -10,6 +10,7 @@ from haop.model.health import Health
 from haop.model.server import Role
 from haop.operations import failover
 from haop.operations.up import up
+from haop.project import losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
@@ -73,4 +74,6 @@ def test_standby_killed_during_promotion_is_promoted_again(shop: Cluster, script
     assert support.sql(shop, standby, "SELECT id FROM paid") == [(1,)]
     assert timeline(shop, standby) > before
     assert (shop.project.state / "guard" / "timeline").read_text() == str(timeline(shop, standby)), "it is complete"
+    is_unchecked = script == BEGUN and not recorded  # the old primary may have written on after that fork
+    assert [loss.node for loss in losses.acknowledge(shop.project)] == ([old] if is_unchecked else [])
     assert up(shop, Quiet()).health is Health.HEALTHY

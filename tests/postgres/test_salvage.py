@@ -149,6 +149,7 @@ def test_salvage_logs_no_missing_file_errors(shop: Cluster) -> None:
 
 
 def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster) -> None:
+    support.sql(shop, support.primary_of(shop), "CHECKPOINT")  # without pg_wal only that shows its timeline
     old, standby = diverge(shop)
     support.run_shell_on_node(shop, old, 'rm -rf "$PGDATA/pg_wal"')
     done = failover.execute(shop, None, ignore_event)
@@ -434,7 +435,7 @@ def test_wal_of_wiped_primary_is_reported_missing(folder: Path, runtime: str, mo
         cluster.runtime.resume("db3")
         with monkeypatch.context() as patched:
             accept_no_loss(patched)
-            with pytest.raises(HaopError, match=r"db3 may lack acknowledged writes; .*: db2 was the last primary"):
+            with pytest.raises(HaopError, match=r"db3 may lack acknowledged writes: .*: db2 was the last primary"):
                 failover.execute(cluster, None, ignore_event)
         done = failover.execute(cluster, "db3", ignore_event, accept_loss=True)
         assert [(found.node, found.complete, found.missing_bytes) for found in done.salvaged] == [(None, False, None)]

@@ -37,7 +37,9 @@ def of_standby(
         dead: nodes that are already known not to have a standby's data; on Compose each look takes long.
     """
     primaries = last_primaries(members, status, read={*copies, *dead})
-    if not primaries:  # a release that did not record it, or a promotion by hand
+    if name == members.promotions.pending and copies[name].history.timeline >= members.promotions.timeline:
+        primaries = frozenset({name})  # its promotion has passed this rule, and was interrupted only at its end
+    elif not primaries:  # a release that did not record it, or a promotion by hand
         upstreams = {name_at(members, node.server.upstream) for node in status.standbys if node.server.upstream}
         former = {each for each, copy in copies.items() if not copy.eligible}
         primaries = frozenset(former or upstreams - {node.name for node in status.standbys})
