@@ -16,8 +16,8 @@ from haop.backup.table_manifest import RELATIONS, Argument, Item, Manifest, Name
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import settings
+from haop.model.health import sync_nodes
 from haop.model.service import Endpoint
-from haop.model.settings import ARCHIVE
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
@@ -72,7 +72,7 @@ def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
     """
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
-    if cluster.project.spec.sync_strict and not primary.server.sync_standbys - {ARCHIVE}:
+    if cluster.project.spec.sync_strict and not sync_nodes(cluster.project.spec, primary.server):
         raise Refused("no synchronous standby: the restored tables could not be committed", hint="start one: haop up")
     with connected(primary.endpoint, cluster.accounts.admin) as link:
         if not table_manifest.has_database(link, selection.database):

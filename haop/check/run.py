@@ -166,7 +166,9 @@ class _CheckRun:
         role = self.cluster.secrets.replication_user
         spec = self.cluster.project.spec
         facts = queries.role_facts(self.primary.endpoint, self.admin, role, adopted=bool(spec.adopted))
-        excess = judge_role(role, facts, needs={"postgres"} if spec.copies_slots else ())
+        # Not only with sync_strict, which an operator removes for a while to go on with one copy.
+        uses_slots = spec.copies_slots or (spec.hosts and spec.has_archive)
+        excess = judge_role(role, facts, needs={"postgres"} if uses_slots else ())
         return Check(
             check="replication-role",
             node=self.primary.name,

@@ -29,8 +29,8 @@ def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
         },
         adopted=bool(spec.adopted),
     )
-    if spec.copies_slots:
-        roles.allow_slot_copies(connection, secrets.replication_user)
+    if spec.copies_slots or spec.advances_archive_slot:
+        roles.allow_slot_functions(connection, secrets.replication_user)
     if freed := roles.remove_login_limits(connection, secrets.replication_user, nodes.accounts.own_roles):
         record(nodes.project, "change roles", "; ".join(freed))
 

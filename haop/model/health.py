@@ -5,7 +5,7 @@ from enum import StrEnum
 
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec
 from haop.model.finding import Finding, Severity
-from haop.model.server import Role, version
+from haop.model.server import Role, Server, version
 from haop.model.service import Problem, ServiceState, State
 from haop.model.settings import ARCHIVE, quorum
 from haop.model.status import FULL, ClusterStatus, Reachable, Unreachable, refusal, remedy
@@ -169,8 +169,18 @@ def _durability(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
         yield from _sync(spec, primary)
 
 
+def sync_nodes(spec: ClusterSpec, primary: Server) -> frozenset[str]:
+    """The nodes that confirm commits. Any other receiver of WAL, whatever its name, cannot replace the primary."""
+    return primary.sync_standbys & {node.name for node in spec.nodes}
+
+
+def commits_wait(spec: ClusterSpec, primary: Server) -> bool:
+    """Whether commits wait for a synchronous standby that is not there. Only on one machine is the archive one."""
+    confirming = sync_nodes(spec, primary) if spec.hosts else primary.sync_standbys
+    return bool(primary.synchronous_standby_names) and not confirming
+
+
 def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
-    sync_standbys = primary.server.sync_standbys
     if primary.server.synchronous_standby_names in {"", quorum([ARCHIVE])}:
         yield Finding(
             code="sync-unsatisfied",
@@ -179,9 +189,11 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
             message="durability is sync, but synchronous_standby_names is empty: commits are on the primary only",
             hint="start the standbys and set it: haop up",
         )
-    elif sync_standbys <= {ARCHIVE}:
+    elif not sync_nodes(spec, primary.server):
+        effect = "commits are blocked"
         # Patroni's strict mode waits for "*", which is any receiver of WAL.
-        effect = "only the archive confirms commits" if sync_standbys and spec.hosts else "commits are blocked"
+        if spec.hosts and (others := ", ".join(sorted(primary.server.sync_standbys))):
+            effect = f"commits are blocked until {others} confirms them, and no failover would have them"
         hint = "start a standby: haop up"
         if spec.sync_strict:
             hint += "; to go on with one copy: remove sync_strict from haop.toml, then haop up"

@@ -8,8 +8,8 @@ from typing import Any, TypeAlias
 
 from haop.backup.config import Archive
 from haop.model.config.spec import Durability
+from haop.model.health import sync_nodes
 from haop.model.server import Role, Server
-from haop.model.settings import ARCHIVE
 from haop.model.status import Reachable
 from haop.monitoring.messages import TEST_ACTION
 from haop.monitoring.snapshot import Snapshot
@@ -76,9 +76,7 @@ def _lag_seconds(server: Server) -> float | None:
 def _synchronous(snapshot: Snapshot) -> float | None:
     if snapshot.spec.durability is not Durability.SYNC or not snapshot.status.primary:
         return None
-    senders = snapshot.status.primary.server.senders
-    standbys = [sender for sender in senders if sender.application_name != ARCHIVE]
-    return sum(sender.state == "streaming" and sender.sync_state in {"sync", "quorum"} for sender in standbys)
+    return len(sync_nodes(snapshot.spec, snapshot.status.primary.server))
 
 
 def _slots(value: str) -> Callable[[Snapshot], Samples]:

@@ -20,7 +20,7 @@ from haop.cluster import Cluster, certificate_expiry
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
-from haop.model.health import assess, health
+from haop.model.health import assess, commits_wait, health
 from haop.model.server import Server
 from haop.model.service import DiskFacts, Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
@@ -147,9 +147,7 @@ class Snapshot:
             findings=self.findings,
             events=tuple(event for event in self.events if now - event.at < tracker.RECENT),
             primary=primary.name if primary else None,
-            commits_wait=bool(
-                primary and primary.server.synchronous_standby_names and not primary.server.sync_standbys
-            ),
+            commits_wait=bool(primary and commits_wait(self.spec, primary.server)),
             complete=self.is_complete,
         )
 

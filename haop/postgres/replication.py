@@ -295,10 +295,13 @@ def received(connection: BoundedConnection, lsn: Lsn) -> bool:
 
 
 def has_sent(connection: BoundedConnection, slot: str, lsn: Lsn) -> bool:
-    """Whether the consumer of a slot on the primary has written the WAL up to that position, as it last reported."""
+    """Whether the consumer of a slot on the primary has written the WAL up to that position, as it last reported.
+
+    A consumer that advances its slot itself, and does not stream through it, has the slot's name.
+    """
     statement = (
-        "SELECT write_lsn >= %s::pg_lsn FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid"
-        " WHERE slot_name = %s"
+        "SELECT min(write_lsn) >= %s::pg_lsn FROM pg_stat_replication"
+        " LEFT JOIN pg_replication_slots ON active_pid = pid WHERE coalesce(slot_name, application_name) = %s"
     )
     row = connection.execute(statement, [str(lsn), slot]).fetchone()
     return bool(row and row[0])

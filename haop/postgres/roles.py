@@ -51,8 +51,8 @@ def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, s
     connection.execute(query("roles"))
 
 
-def allow_slot_copies(connection: BoundedConnection, replication_role: str) -> None:
-    """A standby reads the primary's logical slots in an ordinary session, as the replication role."""
+def allow_slot_functions(connection: BoundedConnection, replication_role: str) -> None:
+    """As the replication role, in an ordinary session, a standby reads logical slots, and the archive moves its own."""
     if not connection.execute(
         "SELECT WHERE has_database_privilege(%s, 'postgres', 'CONNECT')", [replication_role]
     ).rowcount:

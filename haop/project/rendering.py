@@ -45,7 +45,6 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
     strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
     version = VERSIONS[spec.postgres]
-    has_archive = any(sidecar.wal for sidecar in spec.sidecars.values())
     values = {
         "cluster": spec.name,
         "postgres": spec.postgres,
@@ -58,8 +57,9 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "parameters": spec.parameters,
         "sizing": {name: value for name, value in spec.sizing.items() if name not in spec.parameters},
         "copies_slots": spec.copies_slots,
-        "archive_slot": settings.ARCHIVE if has_archive else "",
-        "summarises": has_archive and version.incremental_backups,
+        "archive_slot": settings.ARCHIVE if spec.has_archive else "",
+        "advances_archive_slot": spec.advances_archive_slot,
+        "summarises": spec.has_archive and version.incremental_backups,
         **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},
         "container": spec.deployment.in_containers,
         "patroni": bool(spec.hosts),

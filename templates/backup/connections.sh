@@ -28,6 +28,6 @@ history_of() {  # timeline: the text of its history file, from the primary
 }
 
 received_lsn() {  # pg_receivewal's write LSN, which it reports once a second; nothing if it is not connected
-    query_primary "SELECT write_lsn FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_name = '$slot'" \
-        2>/dev/null
+    query_primary "SELECT min(write_lsn) FROM pg_stat_replication LEFT JOIN pg_replication_slots ON active_pid = pid
+        WHERE coalesce(slot_name, application_name) = '$slot'" 2>/dev/null
 }

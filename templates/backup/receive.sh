@@ -8,6 +8,9 @@ receive() {
     rm -rf "$repository/trial" "$conflict" 2>/dev/null || true
     while sleep 10 && script_is_running; do sh "$0" tend || true; done &
     while sleep 30 && script_is_running; do sh "$0" try due 2>/dev/null || true; done &
+    if [ "$any_receiver_confirms" ]; then
+        while sleep 3 && script_is_running; do advance_slot || true; done &
+    fi
     problem='' failures=0 locked=''
     while :; do
         begun=$(date +%s)
@@ -43,9 +46,17 @@ init_repository() {
 }
 
 stream() {
-    # --synchronous costs the primary throughput, so it is used only with zero_loss. Commits then wait for this application_name.
-    "${bin}pg_receivewal" --no-password --no-loop ${HAOP_ZERO_LOSS:+--synchronous} --status-interval 1 --slot "$slot" --directory "$wal" \
-        --dbname "$(conninfo read-write "$HAOP_REPLICATION_USER" '' '' "${HAOP_ZERO_LOSS:+$slot}")" &
+    if [ "$any_receiver_confirms" ]; then
+        # Without a slot pg_receivewal reports no flush position, and PostgreSQL never takes it for a synchronous standby.
+        receiver_name=$slot
+        set --
+    else
+        # --synchronous costs the primary throughput, so it is used only with zero_loss. Commits then wait for this name.
+        receiver_name=${HAOP_ZERO_LOSS:+$slot}
+        set -- --slot "$slot" ${HAOP_ZERO_LOSS:+--synchronous}
+    fi
+    "${bin}pg_receivewal" --no-password --no-loop --status-interval 1 --directory "$wal" "$@" \
+        --dbname "$(conninfo read-write "$HAOP_REPLICATION_USER" '' '' "$receiver_name")" &
     receiver=$!
     watch_folder 4<&- &
     watcher=$!
@@ -54,6 +65,20 @@ stream() {
     wait "$receiver" || true
     kill "$watcher" "$compressor" 2>/dev/null || true
     wait "$compressor" || true  # else it could put a segment back that `prepare` moves to abandoned/
+}
+
+# Advances the slot for a pg_receivewal that does not use it: to the start of the segment that it writes. It has flushed
+# the earlier ones.
+advance_slot() {
+    flushed=$(query_primary "SELECT lsn FROM pg_replication_slots,
+        (SELECT min(write_lsn - (write_lsn - '0/0') % pg_size_bytes(current_setting('wal_segment_size'))) AS lsn
+            FROM pg_stat_replication WHERE application_name = '$slot') AS archive
+        WHERE slot_name = '$slot' AND lsn > restart_lsn" 2>/dev/null) || return 0  # `receive` logs that there is no primary
+    if [ -z "$flushed" ]; then return; fi
+    if ! why=$("${bin}psql" -XAtqw -d "$(conninfo_of_any read-write) dbname=postgres" \
+        -c "SELECT pg_catalog.pg_replication_slot_advance('$slot', '$flushed')" 2>&1); then
+        log_line WARNING "cannot advance slot $slot: $why"
+    fi
 }
 
 # Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.

@@ -182,6 +182,15 @@ class ClusterSpec:
         return VERSIONS[self.postgres].failover_slots and setting.lower() in {"on", "true", "yes", "1"}
 
     @property
+    def has_archive(self) -> bool:
+        return any(sidecar.wal for sidecar in self.sidecars.values())
+
+    @property
+    def advances_archive_slot(self) -> bool:
+        """Whether the archive streams without its slot, and advances it by SQL: Patroni's "*" must not count it."""
+        return bool(self.hosts) and self.sync_strict and self.has_archive
+
+    @property
     def zero_loss(self) -> bool:
         """Whether commits wait for the archive."""
         return any(sidecar.zero_loss for sidecar in self.sidecars.values())
