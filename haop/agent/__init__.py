@@ -10,6 +10,8 @@ In the Patroni image (compose/patroni/Dockerfile):
     pre_promote  with fast_failover: keeps Patroni from promoting a node that has lost the leader key
     etcd      the client of etcd that these share
     rewind    wraps pg_rewind for Patroni
+    clone     wraps pg_basebackup for Patroni
+    keeper    keeps the WAL that these two discard, and reports lost commits; `diverged_wal` finds that WAL
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 

@@ -1,4 +1,4 @@
-"""Wraps pg_rewind for Patroni, and keeps the WAL that the node needs afterwards.
+"""Wraps pg_rewind for Patroni, and keeps the WAL that it discards (`keeper`) and that the node needs afterwards.
 
 A rewound node replays from the redo position of the last checkpoint before the timelines diverged. A busy primary has
 removed that WAL long ago, and pg_rewind deletes the files that the primary lacks. So the segments are hard-linked into
@@ -14,8 +14,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+from haop.agent import keeper
+from haop.agent.diverged_wal import SEGMENTS
+
 PATRONI_CONFIG = Path("/etc/haop/patroni.yml")
-SEGMENTS = "[0-9A-F]" * 24
 
 
 def rewind(arguments: list[str], bin_dir: Path, data: Path) -> int:
@@ -26,7 +28,7 @@ def rewind(arguments: list[str], bin_dir: Path, data: Path) -> int:
     shutil.rmtree(saved, ignore_errors=True)
     saved.mkdir()
     try:
-        on_primary = list_wal(bin_dir, arguments[arguments.index("--source-server") + 1])
+        on_primary = list_wal(bin_dir, source_of(arguments))
         for segment in (data / "pg_wal").glob(SEGMENTS):
             (shutil.copy if segment.name in on_primary else os.link)(segment, saved / segment.name)
         done = subprocess.run(command, check=False, stderr=subprocess.PIPE, text=True, errors="replace")
@@ -37,6 +39,10 @@ def rewind(arguments: list[str], bin_dir: Path, data: Path) -> int:
         return done.returncode
     finally:
         shutil.rmtree(saved, ignore_errors=True)
+
+
+def source_of(arguments: list[str]) -> str:
+    return arguments[arguments.index("--source-server") + 1]
 
 
 def list_wal(bin_dir: Path, conninfo: str) -> set[str]:
@@ -52,14 +58,20 @@ def restore_wal(saved: Path, data: Path, high: int, low: int) -> None:
     for segment in saved.iterdir():
         target, size = data / "pg_wal" / segment.name, segment.stat().st_size
         if size and first <= segment.name[8:] < f"{high:08X}{low // size:08X}" and not target.exists():
-            with segment.open("rb") as file:
-                os.fsync(file.fileno())
+            keeper.sync(segment)
             segment.rename(target)
-    folder = os.open(data / "pg_wal", os.O_RDONLY)
-    os.fsync(folder)
-    os.close(folder)
+    keeper.sync(data / "pg_wal")
 
 
 def main() -> int:
-    settings = json.loads(PATRONI_CONFIG.read_text(encoding="utf-8"))["postgresql"]
-    return rewind(sys.argv[1:], Path(settings["bin_dir"]), Path(settings["data_dir"]))
+    config, arguments = json.loads(PATRONI_CONFIG.read_text(encoding="utf-8")), sys.argv[1:]
+    settings = config["postgresql"]
+    try:
+        # Copies, not links: after a failed rewind the server would write to these files again.
+        if "-D" in arguments and (wal := keeper.find(config, source_of(arguments))):
+            keeper.keep(config, wal, shutil.copy)
+    except (OSError, subprocess.CalledProcessError) as error:
+        hint = f"haop rebuild {config['name']} keeps it without a copy"
+        keeper.log(f"cannot keep the WAL that only this node has, so it is not rewound: {error}; {hint}")
+        return 1
+    return rewind(arguments, Path(settings["bin_dir"]), Path(settings["data_dir"]))

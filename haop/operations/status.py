@@ -75,6 +75,7 @@ def _observe(cluster: Cluster, *, whole: bool) -> Assessment:
 def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None, *, whole: bool) -> Assessment:
     spec = cluster.project.spec
     sidecars = dict.fromkeys(spec.sidecars, ServiceState(State.UNKNOWN))
+    silent_hosts = {node.endpoint.host for node in status.nodes if node.service.state is State.UNKNOWN}
 
     def services() -> Iterable[Finding]:
         if runtime_problem:  # it is not asked again: each request may wait for a timeout
@@ -85,7 +86,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     of_records: _Parts = {
         "the runtime": services,
         "the record of operations": partial(_unfinished, cluster.project),
-        "the record of losses": partial(losses.findings, cluster.project),
+        "the record of losses": partial(losses.findings, cluster.project, silent_hosts),
         "the engine": partial(cluster.engine.findings, status),
     }
     of_disks: _Parts = {"the disks": partial(disks.findings, cluster, status)}

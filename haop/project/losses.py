@@ -1,15 +1,18 @@
-"""Losses of acknowledged commits that no operator has acknowledged yet: `.haop/losses/open.json`."""
+"""Losses of acknowledged commits that no operator has acknowledged yet: `.haop/losses/open.json`.
+
+Over several hosts it is a copy of the record in etcd (`shared_losses`), for the time when etcd is down or has lost it.
+"""
 
 import fcntl
 import json
 import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
-from haop.errors import HaopError
+from haop.errors import ConnectionFailed, HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.lsn import Lsn
 from haop.model.text import size
@@ -31,6 +34,11 @@ class Loss:
     why: str
     kept: str | None = None  # where the WAL may still be
     at: str = field(default_factory=lambda: f"{SYSTEM_CLOCK.now():%Y-%m-%d %H:%M:%S} UTC")  # when it was noticed
+
+    @property
+    def identity(self) -> tuple[str, int, int, int | None]:
+        """Two reports of one loss may differ in the other fields."""
+        return self.node, self.timeline, self.begin, self.end
 
     @property
     def extent(self) -> str:
@@ -64,9 +72,40 @@ def read(project: Project) -> list[Loss]:
         raise HaopError(f"{_path(project)} is damaged", hint=hint) from error
 
 
-def findings(project: Project) -> Iterator[Finding]:
-    """They name no node, so that they block no switchover."""
-    for loss in read(project):
+def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
+    """Like `read`; over hosts it first merges the record with that in etcd, whose members at `silent` are not asked.
+
+    Raises:
+        HaopError: the record is damaged.
+    """
+    known = read(project)
+    if not project.spec.hosts or not (project.tls / "haop.key").exists():
+        return known
+    from haop.project import shared_losses  # noqa: PLC0415 - loads TLS, only for clusters over hosts
+
+    try:
+        shared = shared_losses.read(project, silent)
+    except ConnectionFailed:
+        return known
+
+    found = {loss.identity: loss for loss in (Loss(**each) for each in shared.found)}
+
+    def updated(copy: list[Loss]) -> list[Loss]:
+        every = found | {each.identity: each for each in copy}
+        return sorted((each for each in every.values() if shared.is_open(each.identity)), key=lambda each: each.at)
+
+    with suppress(ConnectionFailed):  # those of a promotion by haop, and those that etcd has lost with its data
+        for loss in (each for each in updated(known) if each.identity not in found):
+            shared_losses.add(project, loss.identity, asdict(loss))
+    if updated(known) != known:
+        with suppress(OSError), _locked(project):  # a user who may only read the folder still sees the losses
+            _write(project, updated(read(project)))
+    return updated(known)
+
+
+def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding]:
+    """They name no node, so that they block no switchover. `silent` has the addresses of hosts that do not answer."""
+    for loss in refresh(project, silent):
         yield Finding(
             code="commits-lost",
             severity=Severity.ERROR,
@@ -84,19 +123,43 @@ def add(project: Project, loss: Loss) -> None:
                 known.remove(same)
                 begin, end = min(same.begin, loss.begin), max(same.end or 0, loss.end or 0) or None
                 loss = replace(loss, begin=begin, end=end, at=same.at, kept=loss.kept or same.kept)
-            state_file.write(_path(project), json.dumps([asdict(each) for each in (*known, loss)]))
+            _write(project, [*known, loss])
     except (HaopError, OSError) as error:
         _LOG.warning("cannot store the loss of %s: %s", loss, error)
 
 
+def add_reported(project: Project, loss: Loss) -> None:
+    """Store a loss as a node has reported it to etcd. `add` could merge it, and so change its identity."""
+    with _locked(project):
+        known = read(project)
+        if all(each.identity != loss.identity for each in known):
+            _write(project, [*known, loss])
+
+
 def acknowledge(project: Project) -> list[Loss]:
-    """Record each open loss in the audit trail, then forget it. Returns them."""
+    """Record each open loss in the audit trail, then forget it. Returns them.
+
+    Raises:
+        HaopError: over hosts, etcd has no quorum.
+    """
+    refresh(project)
     with _locked(project):
         known = read(project)
         for loss in known:
+            if project.spec.hosts:
+                _close_for_all(project, loss)
             project.record("acknowledge", "done", at=SYSTEM_CLOCK.now(), node=loss.node, detail=f"lost: {loss}")
         forget(project)
     return known
+
+
+def _close_for_all(project: Project, loss: Loss) -> None:
+    from haop.project import shared_losses  # noqa: PLC0415 - see above
+
+    try:
+        shared_losses.close(project, loss.identity)
+    except ConnectionFailed as error:
+        raise HaopError(f"etcd cannot record that: {error.message}", hint="haop up, then haop acknowledge") from error
 
 
 def forget(project: Project) -> None:
@@ -120,6 +183,10 @@ def _locked(project: Project) -> Iterator[None]:
         yield
     finally:
         os.close(descriptor)
+
+
+def _write(project: Project, known: list[Loss]) -> None:
+    state_file.write(_path(project), json.dumps([asdict(each) for each in known]))
 
 
 def _path(project: Project) -> Path:

@@ -1,4 +1,4 @@
-"""The WAL that node scripts keep next to data directories. A folder of segments is complete once it is renamed."""
+"""The WAL that nodes keep next to data directories. A folder of segments is complete once it is renamed."""
 
 import os
 import shutil

@@ -123,6 +123,7 @@ def test_killed_primary_fails_over_before_its_lease_expires(haop: Haop, shop: Cl
         done = haop("-C", str(shop.project.root), "drill", "run", "kill", "--yes", "--json")
     finally:
         config.write_text(before)
+        haop("-C", str(shop.project.root), "acknowledge")  # the lost commits, if there are any
     report = json.loads(done.out)
     assert (done.code, report["reasons"]) == (0, [])
     assert (report["old_primary"], report["promoted_by"]) == (old, "patroni")

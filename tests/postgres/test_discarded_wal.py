@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from haop.engines.streaming import discarded_wal
+from haop.engines import discarded_wal
 from haop.system.programs import run
 from tests import support
 
@@ -13,6 +13,7 @@ _SEGMENTS = 4
 def test_concurrent_collection_of_discarded_wal_is_complete(folder: Path) -> None:
     cluster = support.make_project(folder / "shop")
     discarded = cluster.project.state / "local" / "db1" / "data.discarded"
+    store = support.streaming(cluster).data
     for round_ in range(10):
         name = f"1-0_3041650-0_304A070-20261127T2046{round_:02d}Z"
         (discarded / name).mkdir(parents=True)
@@ -21,7 +22,7 @@ def test_concurrent_collection_of_discarded_wal_is_complete(folder: Path) -> Non
         owner = support.local(cluster).run_as
         run(("chown", "-R", f"{owner.uid}:{owner.gid}", str(cluster.project.state / "local")))
         with ThreadPoolExecutor(max_workers=3) as pool:
-            summaries = list(pool.map(lambda _: discarded_wal.collect(support.streaming(cluster)), range(3)))
+            summaries = list(pool.map(lambda _: discarded_wal.collect(cluster.project, store), range(3)))
         assert not any("stays beside" in each for each in summaries), summaries
         assert sum(name in each for each in summaries) == 1, "one of them says so"
         kept = cluster.project.state / "salvage" / f"db1-{name}"

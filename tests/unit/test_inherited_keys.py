@@ -83,6 +83,7 @@ KEYS = [
     ("patroni.allow", ["10.9.0.0/24"], MOVE, HOSTS),
     ("patroni.fast_failover", True, MOVE, HOSTS),
     ("patroni.followers", ["db0"], NEITHER, HOSTS),
+    ("patroni.maximum_lag_on_failover", "9MB", MOVE, HOSTS),
     ("patroni.pace", "calm", MOVE, HOSTS),
     ("patroni.proxy", 5000, NEITHER, HOSTS),
     ("patroni.watch", True, MOVE, HOSTS),

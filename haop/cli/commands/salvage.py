@@ -37,10 +37,13 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
     from dataclasses import asdict
 
     from haop.cli.output import console
+    from haop.cluster import Cluster
     from haop.model.text import size
     from haop.operations import salvage
 
     project = load_project(ctx)
+    if project.spec.hosts and (fetched := Cluster.of(project).engine.save_discarded_wal()):  # no guard does it there
+        console.ERR.print(fetched, soft_wrap=True)
     kept, total = salvage.list_folders(project), salvage.size(project)
     if as_json:
         console.print_json(

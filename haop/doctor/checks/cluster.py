@@ -36,6 +36,7 @@ _HIDDEN = "Patroni may promote a node that no application knows."
 _QUOTA = (
     "After its NOSPACE alarm etcd refuses writes until the alarm is disarmed (etcd's documentation, 'Maintenance')."
 )
+_LAG_LIMIT = "Patroni promotes no standby that lacks more WAL than patroni.maximum_lag_on_failover."
 _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has recorded as synchronous in etcd."
 _PLAIN_TEXT = "`docker inspect` shows environment variables to every user of Docker."
 
@@ -208,6 +209,8 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("patroni-silent", "Patroni of the primary answers", _QUORUM, runtime="hosts"),
     _check("leader-differs", "Patroni and the servers agree on the primary", _SECOND_PRIMARY, runtime="hosts"),
     _check("no-candidate", "Patroni would promote a standby", _CANDIDATE, runtime="hosts"),
+    _check("lag-above-limit", "a standby is near enough for a failover", _LAG_LIMIT, runtime="hosts"),
+    _check("lag-prevents-failover", "no lag has prevented a failover", _LAG_LIMIT, runtime="hosts"),
     _check("standby-nofailover", "no standby is tagged nofailover", _CANDIDATE, runtime="hosts"),
     _check("fence-failed", "each host can cut off a silent primary", "fast_failover needs that.", runtime="hosts"),
     _check("member-not-in-haop-toml", "Patroni has only the nodes of haop.toml", _HIDDEN, runtime="hosts"),

@@ -16,6 +16,7 @@ from haop.engines.patroni import (
     election,
     etcd_members,
     etcd_quorum,
+    reported_loss,
     restore,
     shutdown,
     survey,
@@ -67,7 +68,8 @@ class Converging:
         leader_election = election.Election(
             nodes, self._services, self._progress, self.primary, accept_loss=self._accept_loss
         )
-        leader_election.run()
+        with reported_loss.once(nodes, accept_loss=self._accept_loss):
+            leader_election.run()
         upgrade.end(nodes)
         shutdown.allow_promotion(nodes)
         with self._progress.step("set up roles, settings and the database"):

@@ -57,6 +57,8 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
     wanted, current = dynamic(nodes.spec), nodes.call_api(primary, "/config").body
     if changed := [key for key, value in wanted.items() if current.get(key) != value]:
         document = {key: wanted[key] for key in changed}
+        if wanted["synchronous_mode"] and not current.get("synchronous_mode"):
+            _record_start_of_sync(nodes)
         if "slots" in document:  # a PATCH removes only the keys that it sets to null
             document["slots"] = {**dict.fromkeys(current.get("slots") or ()), **wanted["slots"]}
         nodes.request(primary, "/config", document, method="PATCH")
@@ -72,6 +74,13 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
 
         with suppress(DeadlineExceeded):  # Patroni may format a value differently
             wait_until(is_written, deadline=_LOOPS_SECONDS, pause=0.2, waiting_for="Patroni to write the settings")
+
+
+def _record_start_of_sync(nodes: PatroniNodes) -> None:
+    """For `haop.agent.keeper`: a node that is away may have commits of earlier timelines, which did not wait."""
+    for primary in nodes.observe().primaries:
+        since = {"system": primary.server.system_identifier, "timeline": primary.server.timeline}
+        client.write(nodes.voters(), nodes.project.tls, nodes.key("sync-since"), since)
 
 
 def _apply_sync_strict(nodes: PatroniNodes, primary: str) -> None:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
+from haop.engines import discarded_wal
 from haop.engines.base import EventCallback, ignore_event
 from haop.engines.nodes import await_replay
 from haop.engines.patroni import (
@@ -21,12 +22,14 @@ from haop.engines.patroni import (
 )
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.failover import Failover
+from haop.engines.patroni.kept_wal import KeptOnHosts
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 from haop.model.service import Service
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
+from haop.project import losses
 from haop.project.audit import record
 from haop.system.progress import NO_PROGRESS, Progress
 
@@ -78,7 +81,9 @@ class PatroniEngine(PatroniNodes):
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
         """Start etcd, then the node with the most advanced data, then the others."""
-        return converge.Converging(self, services, progress, accept_loss=accept_loss).run()
+        losses.reserve(self.project)
+        done = converge.Converging(self, services, progress, accept_loss=accept_loss).run()
+        return done + discarded_wal.collect_in_step(self.project, KeptOnHosts(self), progress)
 
     def plan_host_changes(self) -> host_changes.HostChanges:
         return host_changes.HostChanges(self)
@@ -153,8 +158,7 @@ class PatroniEngine(PatroniNodes):
         await_replay(self, position, status.standbys if held else status.replaying)
 
     def save_discarded_wal(self) -> str:
-        """Patroni keeps no WAL that a rewind has discarded."""
-        return ""
+        return discarded_wal.collect(self.project, KeptOnHosts(self)).removeprefix("; ")
 
     def follow(self, progress: Progress) -> None:
         move.follow(self, progress)

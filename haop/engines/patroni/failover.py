@@ -4,7 +4,7 @@ from contextlib import suppress
 from functools import cached_property
 
 from haop.engines.base import EventCallback, Promotion
-from haop.engines.patroni import etcd_quorum, survey
+from haop.engines.patroni import etcd_quorum, reported_loss, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converge import Converging
 from haop.engines.patroni.roles import await_primary
@@ -105,6 +105,10 @@ class Failover:
 
     def run(self, progress: Progress, note: EventCallback) -> Promotion:
         """Request the failover, and wait until the node accepts writes."""
+        with reported_loss.once(self._nodes, accept_loss=self._accept_loss):
+            return self._promote(progress, note)
+
+    def _promote(self, progress: Progress, note: EventCallback) -> Promotion:
         plan, copy, verdict = self._decision
         if copy:  # else the election reports it
             survey.record_loss(self._nodes, plan.node, copy.history, verdict)

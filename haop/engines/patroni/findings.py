@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from haop.engines.patroni import etcd_members, survey
+from haop.engines.patroni import etcd_members, lag, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.etcd import client
@@ -164,6 +164,7 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
         for name, address in keys.misplaced(nodes.spec).items():
             yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
         yield from _failed_fences(nodes.spec, keys)
+        yield from lag.findings(status, keys)
         found = {member.url: member for member in etcd_members.list_members([endpoint], nodes.project.tls)}
         wanted = etcd_members.urls(nodes)
         more = [

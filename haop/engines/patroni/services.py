@@ -18,6 +18,7 @@ from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.model.versions import VERSIONS
 from haop.project import Secrets, certificates, rendering
 from haop.runtimes.hosts.init_scripts import FAILURE
+from haop.system import package
 from haop.system.files import shipped
 
 _ETCD = "gcr.io/etcd-development/etcd"
@@ -29,6 +30,8 @@ _HAPROXY = "99"  # the user haproxy of the official image
 _POSTGRES = "999"  # the user postgres of the official image
 # A container of an older image gets the new patroni.yml, too, and must still be promoted.
 _PRE_PROMOTE = "sh -c '[ ! -x /opt/haop/pre_promote.py ] || exec /opt/haop/pre_promote.py'"
+# No launcher: the container of an older image must keep its WAL, too.
+_CLONE = f"env PYTHONPATH={_FILES / package.ARCHIVE} /opt/patroni/bin/python -m haop.agent.clone"
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {
@@ -305,6 +308,8 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
         **({"pre_promote": _PRE_PROMOTE} if spec.hosts.fast_failover else {}),
         "use_unix_socket": True,
         "use_unix_socket_repl": True,
+        "create_replica_methods": ["haop", "basebackup"],
+        "haop": {"command": _CLONE, "keep_data": True},
         "basebackup": [{"checkpoint": "fast"}],
         "authentication": {
             name: {"username": user, "password": password, **verification}
@@ -351,7 +356,7 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
         "ttl": pace.ttl,
         "loop_wait": pace.loop_wait,
         "retry_timeout": pace.retry_timeout,
-        "maximum_lag_on_failover": 2**20,
+        "maximum_lag_on_failover": spec.hosts.maximum_lag_on_failover,
         # A partitioned leader then acknowledges nothing: no commit completes without a quorum.
         "synchronous_mode": "quorum" if spec.durability is Durability.SYNC else False,
         "synchronous_mode_strict": spec.sync_strict,

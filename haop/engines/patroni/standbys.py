@@ -56,7 +56,7 @@ class Rebuild:
         _require_standby(self._nodes, self._node)
         if self._nodes.runtime.state(self._node).state is not State.RUNNING:
             raise Refused(f"{self._node} is not running", hint="start it: haop up")
-        return f"delete the data of {self._node}, then clone the primary"
+        return f"delete the data of {self._node}, then clone the primary; WAL that only {self._node} has is kept"
 
     def run(self, progress: Progress, note: EventCallback) -> str:
         """Request the reinitialisation, and wait until the node streams."""

@@ -3,11 +3,11 @@
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
 
+from haop.engines import discarded_wal
 from haop.engines.base import EventCallback, Rejoining, ignore_event
 from haop.engines.nodes import await_replay
 from haop.engines.streaming import (
     converge,
-    discarded_wal,
     following,
     move,
     rejoin,
@@ -54,7 +54,8 @@ class StreamingEngine(Members):
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
         losses.reserve(self.project)
-        return str(converge.converge(self, services, progress)) + discarded_wal.collect_in_step(self, progress)
+        done = str(converge.converge(self, services, progress))
+        return done + discarded_wal.collect_in_step(self.project, self.data, progress)
 
     def stop(self, node: str) -> None:
         """Shut down cleanly. A failing `archive_command` does not block it."""
@@ -128,7 +129,7 @@ class StreamingEngine(Members):
 
     def save_discarded_wal(self) -> str:
         """Save the WAL in `.haop/salvage/`."""
-        return discarded_wal.collect(self).removeprefix("; ")
+        return discarded_wal.collect(self.project, self.data).removeprefix("; ")
 
     def follow(self, progress: Progress) -> None:
         move.follow(self, progress)

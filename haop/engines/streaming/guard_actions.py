@@ -6,8 +6,9 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
+from haop.engines import discarded_wal
 from haop.engines.base import DiskState, EventCallback, Promotion
-from haop.engines.streaming import discarded_wal, following, recovery, unconfirmed_standbys
+from haop.engines.streaming import following, recovery, unconfirmed_standbys
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.engines.streaming.following import restart_as_standby
 from haop.engines.streaming.members import Members
@@ -89,7 +90,8 @@ class StreamingGuardOperations:
     def finish_rejoin(self, node: str, since: datetime) -> str:
         """The slots of a former primary would retain WAL for ever."""
         self._members.drop_slots_of_standby(node)
-        return self._members.last_decision(node, since) + discarded_wal.collect(self._members)
+        members = self._members
+        return members.last_decision(node, since) + discarded_wal.collect(members.project, members.data)
 
     def finish_promotion(self, primary: str) -> str:
         """Restore `restore_command`, complete the record of the promotion, create the slots."""
@@ -100,7 +102,7 @@ class StreamingGuardOperations:
             with members.connected(primary) as connection:
                 replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
             recovery.repoint_standbys(members)
-        return discarded_wal.collect(members).removeprefix("; ")
+        return discarded_wal.collect(members.project, members.data).removeprefix("; ")
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
         return self._sync_standbys.reconcile(

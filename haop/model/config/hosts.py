@@ -29,6 +29,7 @@ ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - see HostSpec.listen_address
 SOCKET = "/run/docker.sock"  # in a container: /var/run is a link, below which some engines cannot copy files
 WATCHDOG = "/dev/watchdog"  # in a container: Patroni uses it if it is there
 ETCD_VERSION = "3.6.14"
+MAXIMUM_LAG = 2**20  # Patroni's own default
 
 _HIGHEST = 65535
 
@@ -86,6 +87,7 @@ class HostsSpec:
     followers: tuple[str, ...] = ()  # nodes of another cluster, for which WAL is kept
     watch: bool = True  # whether a primary whose container has exited is replaced at once
     fast_failover: bool = False  # whether the standbys end the lease of a primary whose host is silent
+    maximum_lag_on_failover: int = MAXIMUM_LAG  # bytes; Patroni promotes no standby that is further behind
     endpoint: ProxySpec | None = None  # on each host
 
     def __bool__(self) -> bool:
@@ -133,6 +135,7 @@ class HostsSpec:
             watchdog=patroni.matching("watchdog", _WATCHDOG, f"a watchdog device such as {WATCHDOG}"),
             watch=patroni.flag("watch", default=True),
             fast_failover=patroni.flag("fast_failover", default=False),
+            maximum_lag_on_failover=patroni.size("maximum_lag_on_failover", MAXIMUM_LAG, at_least=2**10),
             followers=tuple(patroni.texts("followers")),
             endpoint=_endpoint(top, patroni),
         )

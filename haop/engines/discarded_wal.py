@@ -3,23 +3,33 @@
 import json
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Protocol
 
-from haop.engines.streaming.members import Members
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.project import SALVAGE, STATE, locks, losses
+from haop.project import SALVAGE, STATE, Project, locks, losses
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.state_file import sync_folder
 from haop.system.waiting import wait_until
 
 _WAIT_SECONDS = 300.0  # enough to copy gigabytes
-# The node script's names: timeline, from, to, time; "-lost" for damaged WAL that a server recovered without.
+# The nodes' names: timeline, from, to, time; "-lost" for damaged WAL that a server recovered without.
 _NAME = re.compile(r"(\d+)-([0-9A-F]+)_([0-9A-F]+)-([0-9A-F]+)_([0-9A-F]+)-(\d{8}T\d{6}Z)(-lost)?")
+
+
+class Store(Protocol):
+    """Where the nodes keep WAL until it is collected."""
+
+    def collect(self, name: str, into: Path) -> Sequence[str]:
+        """Copy a node's kept WAL into a folder, which is created; returns the names."""
+
+    def discard(self, name: str, kept: Sequence[str]) -> None:
+        """Remove the kept WAL with these names; WAL that cannot be removed yet stays."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,39 +47,39 @@ class DiscardedWal:
     lost: bool  # it is damaged, and no node has the commits in it
 
 
-def collect(members: Members) -> str:
+def collect(project: Project, store: Store) -> str:
     """Collect from all nodes. Returns a message suffix: "; " and what was kept where; "" if there was nothing.
 
     WAL that cannot be collected stays next to the data directory; the next `up` or `rejoin` tries again.
     """
     summary = ""
-    for node in members.spec.nodes:
+    for node in project.spec.nodes:
         try:
-            with _exclusive(members):
-                summary += "".join(map(_summary, _collect_from(members, node.name)))
+            with _exclusive(project):
+                summary += "".join(map(_summary, _collect_from(project, store, node.name)))
         except (OSError, HaopError) as error:
             summary += f"; cannot collect the WAL that only {node.name} had: {error}; it stays beside the node's data"
     if summary:
-        total = sum(file.stat().st_size for file in _folder(members).rglob("*") if file.is_file())
+        total = sum(file.stat().st_size for file in _folder(project).rglob("*") if file.is_file())
         summary += f"; total size of {STATE}/{SALVAGE}: {total / 2**20:.0f} MB"
     return summary
 
 
-def collect_in_step(members: Members, progress: Progress) -> str:
+def collect_in_step(project: Project, store: Store, progress: Progress) -> str:
     """Like `collect`, and show the result as a step if there was any WAL."""
-    if summary := collect(members):
+    if summary := collect(project, store):
         with progress.step(summary.removeprefix("; ")):
             pass
     return summary
 
 
 @contextmanager
-def _exclusive(members: Members) -> Iterator[None]:
+def _exclusive(project: Project) -> Iterator[None]:
     """A lock: a command and the guard may collect at the same time, and would delete each other's partial copies."""
-    lock = members.project.state / "collecting"
+    lock = project.state / "collecting"
     with ExitStack() as opened:
         wait_until(
-            lambda: opened.enter_context(locks.locked(members.project.root, lock, {})),
+            lambda: opened.enter_context(locks.locked(project.root, lock, {})),
             deadline=_WAIT_SECONDS,
             pause=0.05,
             waiting_for="another command to collect WAL",
@@ -90,26 +100,28 @@ def _summary(collected: tuple[Path, DiscardedWal]) -> str:
     )
 
 
-def _collect_from(members: Members, node: str) -> list[tuple[Path, DiscardedWal]]:
+def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path, DiscardedWal]]:
     """Copy each folder atomically, then remove it from the node's volume."""
-    home = _folder(members)
+    home = _folder(project)
     partial = home / f".making-{node}"
     if partial.exists():
         shutil.rmtree(partial)
     collected = []
     try:
-        names = members.data.collect(node, partial)
+        names = store.collect(node, partial)
         for name in names:
             target = home / f"{node}-{name}"
             if not target.exists():  # else the last attempt copied it, and was interrupted before the removal
                 collected.append((target, meta := _describe(partial / name, node, name)))
                 if meta.lost:
-                    losses.add(members.project, _loss(meta, target))
+                    losses.add(project, _loss(meta, target))
+                elif (report := partial / name / "loss.json").exists():  # under Patroni; etcd may have lost its copy
+                    losses.add_reported(project, losses.Loss(**json.loads(report.read_bytes())))
                 sync_folder(partial / name)
                 (partial / name).rename(target)
         if names:
             sync_folder(home)
-            members.data.discard(node, names)
+            store.discard(node, names)
     finally:
         if partial.exists():
             shutil.rmtree(partial)
@@ -151,5 +163,5 @@ def _describe(folder: Path, node: str, name: str) -> DiscardedWal:
     return meta
 
 
-def _folder(members: Members) -> Path:
-    return members.project.state / SALVAGE
+def _folder(project: Project) -> Path:
+    return project.state / SALVAGE

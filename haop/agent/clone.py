@@ -1,0 +1,70 @@
+"""Patroni's first method to create a replica: keeps the WAL that only this node has, then clones as Patroni would.
+
+Patroni deletes the old data before it runs any other program, and also after every method has failed. So this one
+waits for what it needs, and does not refuse. If pg_basebackup fails, Patroni's own method tries again.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+from haop.agent import etcd, keeper, start
+
+_RETRY_SECONDS = 5.0
+
+
+def keep_wal(config: etcd.Document, conninfo: str) -> None:
+    """By hard links, which need no space: the data directory is deleted next."""
+    while True:
+        try:
+            wal = keeper.find(config, conninfo)
+            break
+        except subprocess.CalledProcessError:
+            keeper.log(
+                f"the old data stay until the primary answers; if it was replaced: haop rebuild {config['name']}"
+            )
+            time.sleep(_RETRY_SECONDS)
+    if not wal:
+        return
+    try:
+        keeper.keep(config, wal, os.link)
+    except OSError:  # the disk may be too full even for a folder
+        shutil.rmtree(Path(config["postgresql"]["data_dir"], "base"), ignore_errors=True)
+        keeper.keep(config, wal, os.link)
+
+
+def remove(data: Path) -> None:
+    """Delete a data directory, with its WAL and its tablespaces if they are elsewhere."""
+    for link in (data / "pg_wal", *data.glob("pg_tblspc/*")):
+        if link.is_symlink():
+            shutil.rmtree(link.resolve(), ignore_errors=True)
+    if data.exists():
+        shutil.rmtree(data)
+
+
+def command(settings: etcd.Document, conninfo: str) -> list[str]:
+    """pg_basebackup with the options of patroni.yml: each is a word, or a word with its value."""
+    options = [
+        f"--{option}" if isinstance(option, str) else "--{}={}".format(*next(iter(option.items())))
+        for option in settings["basebackup"]
+    ]
+    program = str(Path(settings["bin_dir"], "pg_basebackup"))
+    return [program, f"--pgdata={settings['data_dir']}", "--wal-method=stream", f"--dbname={conninfo}", *options]
+
+
+def main() -> None:
+    """Replace this process by pg_basebackup."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--connstring", required=True)
+    conninfo, config = parser.parse_known_args()[0].connstring, start.patroni_config()
+    keep_wal(config, conninfo)
+    remove(Path(config["postgresql"]["data_dir"]))
+    arguments = command(config["postgresql"], conninfo)
+    os.execv(arguments[0], arguments)  # noqa: S606 - a fixed program
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,30 @@
+"""The WAL that the nodes have kept in their volumes before a rewind or a clone (`haop.agent.keeper`)."""
+
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
+
+from haop.engines.patroni.control import PatroniNodes
+from haop.errors import HostUnreachable
+from haop.model.config.sections import layout
+from haop.runtimes import kept_wal
+
+
+class KeptOnHosts:
+    """Implements `discarded_wal.Store`."""
+
+    def __init__(self, nodes: PatroniNodes) -> None:
+        self._runtime = nodes.hosts
+        self._folder = PurePosixPath(f"{layout(nodes.spec.postgres).data}.{kept_wal.FOLDER}")
+
+    def collect(self, name: str, into: Path) -> Sequence[str]:
+        """Nothing from a host that does not answer, which `haop status` reports; nor without a container."""
+        containers = self._runtime.containers(name)
+        try:
+            if not containers.inspect(name):
+                return []
+        except HostUnreachable:
+            return []
+        return kept_wal.collect_from_container(containers, name, self._folder, into)
+
+    def discard(self, name: str, kept: Sequence[str]) -> None:
+        kept_wal.discard_in_container(self._runtime.containers(name), name, self._folder, kept)
