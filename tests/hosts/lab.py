@@ -117,7 +117,7 @@ class Host:
                 os.kill(self._init_pid, signal.SIGKILL)
             self._process.wait()
             self._network.unplug(str(self._number))
-            self._process = None
+            self._process, self._init_pid = None, 0  # another process may get the id, and with it `run` and `engine`
 
     def run(self, *argv: str) -> None:
         """Run a program of this machine in the host's network namespace."""

@@ -54,15 +54,21 @@ def write(
 ) -> NoReturn:
     """Insert rows forever. With `persistent`, stay connected to a server that has become read-only."""
     link: Link | None = None
+    was_refused = False
     while True:
         time.sleep(_PACE_SECONDS * random.uniform(0.5, 1.5))
         try:
             link = link or connect()
+            if was_refused and _answer(link.execute(_ASK))[0]:  # each refused insert would be a line in the node's log
+                time.sleep(_REFUSED_SECONDS)
+                continue
+            was_refused = False
             number, sent = next(numbers), time.monotonic()
             started, timeline, lsn = _answer(link.execute(_INSERT, (number, _PAD)))
             server = {"node": nodes[link.info.host, link.info.port], "started": started, "timeline": timeline}
             record({"number": number, **server, "lsn": lsn, "sent": sent, "at": time.monotonic()})
         except errors.ReadOnlySqlTransaction:
+            was_refused = True
             if not persistent:
                 _close(link)
                 link = None

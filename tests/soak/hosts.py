@@ -3,6 +3,7 @@
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -26,7 +27,8 @@ def staged(lab: list[Host], history: History, folder: Path) -> Iterator[Stage]:
         for machine in lab:
             machine.power_off()
             machine.lose_data()
-            machine.start()
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Host.start, lab))
         site = Site(folder, lab, history.durability, fast_failover=history.fast_failover)
         if history.fast_failover:  # the watchers end a lease early only if they have seen it for its whole length
             time.sleep(PACES["lan"].ttl)
@@ -37,7 +39,7 @@ def staged(lab: list[Host], history: History, folder: Path) -> Iterator[Stage]:
 
 
 class _Hosts(Stage):
-    step_seconds, fault_seconds, patience_seconds = 60.0, 90.0, 12.0
+    step_seconds, fault_seconds, patience_seconds = 60.0, 60.0, 8.0
 
     def __init__(self, history: History, site: Site, where: Path) -> None:
         self._site = site

@@ -44,6 +44,7 @@ class Outcome:
     lost: int | None  # None: there was no primary to ask
     reports: tuple[str, ...]
     commands: tuple[str, ...]  # of the operator; empty if the cluster recovered by itself
+    tracebacks: tuple[str, ...]  # the files of commands and of the guard that have one; no part of the verdict
     seconds: float
 
     @property
@@ -64,6 +65,7 @@ class Outcome:
                 "commands": self.commands,
                 "verdict": self.verdict,
                 "problems": [problem.message for problem in self.problems],
+                "tracebacks": self.tracebacks,
                 "seconds": round(self.seconds, 1),
                 "commit": _commit(),
             }
@@ -98,7 +100,7 @@ def _run(history: History, place: Place) -> Outcome:
             outcome = _Run(history, stage, folder).outcome(begun)
         finally:
             print(f"--- history {history.name}", *stage.log, sep="\n")
-        if outcome.problems or outcome.commands:
+        if outcome.problems or outcome.commands or outcome.tracebacks:
             _print_diagnostics(stage)
     print(outcome.line())
     return outcome
@@ -131,8 +133,9 @@ class _Run:
             for event in history.events:
                 self._stage.play(event)
             is_healthy = operator.repair()
-            # Status may have looked before the last fault showed, and a loss may be found only by the last repair.
-            is_healthy = is_healthy and (_is_written(written) or operator.repair()) and operator.repair()
+            if is_healthy:  # look again: status may have been quicker than the effect of the last fault
+                _is_written(written)
+                is_healthy = operator.repair()
             problems = [] if is_healthy else [Problem("unhealthy", f"no hint is left: {operator.shown}")]
             if is_healthy and not _is_written(written):
                 problems.append(Problem("unhealthy", "status is healthy, but no client can write"))
@@ -160,6 +163,7 @@ class _Run:
             lost=None if missing is None else len(missing),
             reports=tuple(operator.reports),
             commands=tuple(operator.commands),
+            tracebacks=tuple(name for name, text in _outputs(self._stage).items() if "Traceback (most" in text),
             seconds=time.monotonic() - begun,
         )
 
@@ -242,13 +246,18 @@ def _is_written(written: Path) -> bool:
     return False
 
 
+def _outputs(stage: Stage) -> dict[str, str]:
+    """What the guard and each command have printed."""
+    paths = {"guard": stage.cluster.project.state / "guard" / "log", **{path.name: path for path in stage.outputs}}
+    return {name: path.read_text(errors="replace") for name, path in paths.items() if path.exists()}
+
+
 def _print_diagnostics(stage: Stage) -> None:
     """Print the audit trail, the output of the guard and of the commands, and the nodes' logs."""
     project = stage.cluster.project
     print("--- events", *(f"{e.at} {e.action} {e.outcome} {e.node} {e.detail}" for e in project.events()), sep="\n")
-    for path in (project.state / "guard" / "log", *stage.outputs):
-        if path.exists():
-            print(f"--- {path.name}", *path.read_text(errors="replace").splitlines()[-60:], sep="\n")
+    for name, text in _outputs(stage).items():
+        print(f"--- {name}", *text.splitlines()[-100:], sep="\n")
     try:
         support.print_logs(stage.cluster)
     except HaopError as error:

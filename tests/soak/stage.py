@@ -25,6 +25,8 @@ _COMMAND_SECONDS = 300.0
 _LOOK_SECONDS = 0.004
 # An earlier fault may have made a fault, or its end, impossible.
 _IMPOSSIBLE = (HaopError, psycopg.Error, OSError)
+_LOSSES = {Kind.LOSE_DISK, Kind.HOST_LOST}
+_KILLS = {Kind.KILL, Kind.HOST_OFF, *_LOSSES}
 
 End = Callable[[], object]
 Fault = Callable[[str], End | None]  # takes a node; a fault that lasts returns what ends it
@@ -49,22 +51,25 @@ class Stage:
         self._where = where
         self._data = data
         self._random = random.Random(history.seed)
+        self._order = self._random.sample(self.names, len(self.names))  # among standbys that are alike
         self._begun = time.monotonic()
         self._disks = self._read_disks()
         self._primary = next(name for name, disk in self._disks.items() if not disk.is_standby)
         self._lagging: set[str] = set()
+        self._down: set[str] = set()  # killed or fenced, and not started since
         self._lasting: list[tuple[float | Until, threading.Event, threading.Thread]] = []
         self._running: list[subprocess.Popen[bytes]] = []
 
     def play(self, event: Event) -> None:
         """Wait for the event's step, then inject its fault. No earlier fault is ended for it."""
-        when, repaired = self._await(event)
-        nodes = self._targets(event.on, repaired)
+        when, nodes = self._await(event)
         kind = event.kind
-        if kind in {Kind.LOSE_DISK, Kind.HOST_LOST} and not self._has_another_copy(nodes[0]):
+        if kind in _LOSSES and not self._has_another_copy(nodes[0]):
             kind = Kind.KILL
         told = f"{when}: {kind} {' '.join(nodes)}".strip() + (f" ({event.on})" if event.on else "")
         self.record(told)
+        self._lagging |= set(nodes) if kind in {Kind.LAG, Kind.CUT, Kind.HOLD} else set()
+        self._down |= set(self.names) if kind is Kind.POWER_CUT else set(nodes) if kind in _KILLS else set()
         try:
             for node in nodes:
                 if end := self._faults()[kind](node):
@@ -72,7 +77,6 @@ class Stage:
         except _IMPOSSIBLE as error:
             told += ", which came to nothing"
             self.record(f"{kind} came to nothing: {error!r}")
-        self._lagging |= set(nodes) if kind in {Kind.LAG, Kind.CUT, Kind.HOLD} else set()
         self.played.append(told)
 
     def look(self) -> list[tuple[Step, str]]:
@@ -81,6 +85,10 @@ class Stage:
         found = [(step, name) for name in self.names for step in steps.between(before[name], self._disks[name])]
         for step, name in found:
             self.record(f"{name}: {step}")
+            if step is Step.FENCED:
+                self._down.add(name)
+            elif step is not Step.PROMOTING:
+                self._down.discard(name)
             if step is Step.PROMOTED:
                 self._primary = name
                 for lasts, is_over, _ in self._lasting:
@@ -159,24 +167,25 @@ class Stage:
     def _read_disks(self) -> dict[str, Disk]:
         return {name: steps.read(data) for name, data in self._data.items()}
 
-    def _await(self, event: Event) -> tuple[str, str | None]:
-        """Wait for the event's moment; return it in words, and the node on which its step was observed."""
+    def _await(self, event: Event) -> tuple[str, list[str]]:
+        """Wait for the event's moment; return it in words, and the nodes that have the event's role then."""
         if not event.at:
             time.sleep(event.pause)
             self.look()
-            return f"after {event.pause:g} s", None
+            return f"after {event.pause:g} s", self._targets(event.on, None)
         until = time.monotonic() + self.step_seconds
         while time.monotonic() < until:
             for step, name in self.look():
-                if event.at in {step, Step.ANY}:
-                    return f"at {step} {name}", name
+                nodes = self._targets(event.on, name)
+                has_effect = event.kind in _LOSSES or self._down.isdisjoint(nodes)
+                if event.at is step or (event.at is Step.ANY and has_effect):
+                    return f"at {step} {name}", nodes
             time.sleep(_LOOK_SECONDS)
-        return f"missed {event.at}", None
+        return f"missed {event.at}", self._targets(event.on, None)
 
     def _targets(self, role: Role, repaired: str | None) -> list[str]:
-        standbys = [name for name in self.names if name != self._primary]
-        self._random.shuffle(standbys)
-        standbys.sort(key=lambda name: (name == repaired, not self._disks[name].is_standby, name in self._lagging))
+        standbys = [name for name in self._order if name != self._primary]
+        standbys.sort(key=lambda name: (name == repaired, name in self._down, name in self._lagging))
         return {
             Role.PRIMARY: [self._primary],
             Role.STANDBY: standbys[:1],
