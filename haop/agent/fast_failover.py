@@ -20,6 +20,7 @@ FAILURES = "fence-failed/"  # followed by the node's name: the last error of nft
 _MEMBERS = "members/"
 _MISSES = 5  # probes in a row: 1.5 s. They are counted, so a stall of this host is not the leader's silence
 _IDLE_SECONDS, _BUSY_SECONDS, _WAKE_SECONDS, _CHECK_SECONDS = 1.0, 0.15, 0.3, 30.0
+_RESTORE_SECONDS = 0.5
 
 
 class Settings(TypedDict):
@@ -116,6 +117,7 @@ class Voter:
     def run(self) -> None:
         """Take each step, and resume after any error."""
         Thread(target=self._probe.run, daemon=True).start()
+        Thread(target=self._keep_cut, daemon=True).start()
         while True:
             try:
                 if self._step():
@@ -127,6 +129,17 @@ class Voter:
             is_busy = self._probe.silent or time.monotonic() < self._busy_until
             self._probe.fell_silent.wait(_BUSY_SECONDS if is_busy else _IDLE_SECONDS)
             self._probe.fell_silent.clear()
+
+    def _keep_cut(self) -> None:
+        """Restore a cut that a reload of the firewall has removed. It needs no etcd, which may hang at that time."""
+        while True:
+            try:
+                self._fence.restore()
+            except fence.FenceError as error:
+                LOG.warning("fast failover: nft: %s", error)
+                self._check_at = 0  # the next step reports it
+                time.sleep(_IDLE_SECONDS)
+            time.sleep(_RESTORE_SECONDS)
 
     def _step(self) -> bool:
         """Read etcd, and act. Returns whether a step was due."""

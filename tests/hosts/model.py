@@ -13,7 +13,8 @@ guard has changed is dropped at once, and a standby either has every acknowledge
 
 Assumptions:
 
-- etcd is linearizable, and keeps its data. Nobody else removes the nftables table.
+- etcd is linearizable, and keeps its data. Only a reboot removes a cut: haop.agent.fence holds it against a reload
+  of the firewall, while the watcher runs.
 - A standby confirms only flushed WAL, and cannot stream from a primary on an earlier timeline.
 - Patroni's own: a leader waits for a voter of the /sync that it last wrote, or for anybody if that has none, and names
   voters only if one of them has every acknowledged write; a standby is elected only if no voter is ahead of it.

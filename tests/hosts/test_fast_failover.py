@@ -159,6 +159,25 @@ def test_one_vote_ends_nothing_and_its_node_waits_for_the_cut_after_a_reboot(sit
     assert survey.read(site.cluster.engine).leader == old
 
 
+def test_cut_outlasts_a_reload_of_the_firewall_and_status_shows_it(site):
+    old, (lone, _) = site.primary, standbys(site)
+    host, table = site.machine(lone), f"table ip haop_fence_{site.name}"
+
+    def tables():
+        return run((*host.inside, "nft", "list", "tables")).stdout.splitlines()
+
+    with site.deaf(old, [lone], "tcp dport 5432"):
+        wait_until(lambda: vote(site, lone) and f"{table}.held" in tables(), deadline=30, waiting_for="the cut")
+        host.run("nft", "flush ruleset")
+        assert f"{table}.held" in tables()
+        wait_until(lambda: table in tables(), deadline=30, waiting_for="the table to be loaded again")
+        assert site.findings()["fence-standing"]["node"] == lone
+        docker(site, lone, "stop", watcher(site, lone))
+        assert table in tables()
+    assert "haop up" in site.findings()["fence-standing"]["hint"]
+    site.ok("up")
+
+
 def test_failing_nft_is_a_finding_until_it_works_again(site):
     node = standbys(site)[0]
     docker(site, node, "exec", watcher(site, node), "mv", "/usr/sbin/nft", "/usr/sbin/gone")

@@ -213,6 +213,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("lag-prevents-failover", "no lag has prevented a failover", _LAG_LIMIT, runtime="hosts"),
     _check("standby-nofailover", "no standby is tagged nofailover", _CANDIDATE, runtime="hosts"),
     _check("fence-failed", "each host can cut off a silent primary", "fast_failover needs that.", runtime="hosts"),
+    _check("fence-standing", "no host is cut off from a primary", "Its standby gets no WAL from it.", runtime="hosts"),
     _check("member-not-in-haop-toml", "Patroni has only the nodes of haop.toml", _HIDDEN, runtime="hosts"),
     _check("primary-not-in-haop-toml", "the primary is a node of haop.toml", _HIDDEN, runtime="hosts"),
     _check("etcd-members-differ", "etcd has the members of haop.toml", _QUORUM, runtime="hosts"),

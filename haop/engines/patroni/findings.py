@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from haop.engines.patroni import etcd_members, lag, survey
+from haop.engines.patroni import cuts, etcd_members, lag, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.etcd import client
@@ -165,6 +165,7 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
             yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
         yield from _failed_fences(nodes.spec, keys)
         yield from lag.findings(status, keys)
+        yield from cuts.findings(nodes.spec, keys)
         found = {member.url: member for member in etcd_members.list_members([endpoint], nodes.project.tls)}
         wanted = etcd_members.urls(nodes)
         more = [
