@@ -16,7 +16,11 @@ def patroni_config() -> dict[str, Any]:
 
 def main() -> None:
     """Replace this process by Patroni."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
+    # Below Docker's init SIGTERM ends this process until Patroni has a handler. A handler here would lose a signal that
+    # comes just before `execv`; only a container of an earlier release, which has no init, needs one.
+    if os.getpid() == 1:
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a reload must not end a Patroni that is starting
     config = patroni_config()
     if config.get("haop", {}).get("fast_failover"):
         from haop.agent import etcd, fast_failover  # noqa: PLC0415 - would delay the start of every other node

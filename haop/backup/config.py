@@ -20,8 +20,8 @@ _A_FOLDER = "the absolute path of a folder, without quotes and without \\ $ : %"
 _HOST = re.compile(r"[a-z][a-z0-9-]*")
 _SECRETS = "/dev/shm/haop"  # noqa: S108 - the container's own memory; its script makes the folder
 _DAY = 24 * 3600.0
-# To change the owner of the repository's folder, and to switch to the servers' user.
-_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "SETGID", "SETUID")
+# To change the owner of the repository's folder, and to switch to the servers' user, to whom init passes signals.
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "KILL", "SETGID", "SETUID")
 
 _STORE = re.compile(r"s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._-]+)*")
 _SFTP = re.compile(
@@ -128,6 +128,7 @@ class Archive(Sidecar):
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             volume=Volume(target=self.repository, source=self.repository),
             capabilities=_CAPABILITIES,
+            reaps=True,
             stop_signal="SIGTERM",
         )
 
@@ -215,6 +216,7 @@ class Offsite(Sidecar):
             secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
             volume=Volume(target=archive.repository, source=archive.repository),
             capabilities=_OFFSITE_CAPABILITIES,
+            reaps=True,
             stop_signal="SIGTERM",
         )
 

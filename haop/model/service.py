@@ -65,7 +65,8 @@ class Service:
     devices: Mapping[str, str] = field(default_factory=dict)  # of its host, to their paths in the container
     user: str | None = None
     reloads: bool = False  # it notices changed secrets by itself, and needs no restart for them
-    reaps: bool = False  # its program does not reap children: it needs an init process
+    # It needs an init process: its program does not reap children, or as process 1 would ignore an early stop signal.
+    reaps: bool = False
     capabilities: tuple[str, ...] = ()  # Linux capabilities; all others are dropped
     health: HealthCheck | None = None
     stop_signal: str | None = None

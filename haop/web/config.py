@@ -209,6 +209,7 @@ class Redis(Sidecar):
             name=self.name,
             image=self.image,
             user="redis",
+            reaps=True,
             script="redis.sh",
             port=self.port,
             listens_on=PORT,

@@ -35,6 +35,8 @@ stop_all() {  # stops the whole process group
     trap '' INT TERM EXIT
     if [ "$status" -ne 0 ]; then cat "$HAOP_SECRETS/errors" 2>/dev/null || true; fi
     kill 0
+    # A child that was forked just now loses the signal. The container's end also ends this loop.
+    if [ "$image" ]; then (while sleep 1; do kill 0; done &); fi
     wait
     exit "$status"
 }

@@ -34,4 +34,6 @@ if [ -e "$saved" ]; then rm "$saved"; fi
 unseal  # this node is now a standby, or the primary again
 if [ ! -s "$fence.room" ]; then head -c 4096 /dev/zero >"$fence.room" || true; fi  # reserves space for the marker
 unset PGOPTIONS
+# Process 1 ignores a stop until PostgreSQL has loaded and has a handler; a blocked signal waits. BusyBox lacks the option.
+if [ "$in_container" ] && env --block-signal=INT true 2>/dev/null; then exec env --block-signal=INT,TERM "${bin}postgres" "$@"; fi
 exec "${bin}postgres" "$@"

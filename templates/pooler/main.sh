@@ -4,9 +4,18 @@ pools() { console 5 -c 'SHOW POOLS' --csv -P tuples_only=off; }
 
 # PgBouncer is killed when this script exits: it would keep routing clients to a former primary.
 start() {
+    rm -f "$state/.s.PGSQL.$HAOP_PORT"  # see stop
     "$pgbouncer" "$ini" 4<"$state" &
     server=$!
     while kill -0 "$server" 2>/dev/null; do if script_is_running; then sleep 1; else kill -KILL "$server"; break; fi; done &
+}
+
+# A program in the background ignores SIGINT until it has a handler. PgBouncer has one when it listens, and no client before.
+stop() {
+    if [ -S "$state/.s.PGSQL.$HAOP_PORT" ]; then signal=INT; else signal=KILL; fi
+    kill -s "$signal" "$server" 2>/dev/null || true
+    wait "$server" || true
+    exit 0
 }
 
 serve() {
@@ -31,7 +40,7 @@ serve() {
         parts="$parts $!"
         ports=${ports#* }
     done
-    trap 'kill -INT "$server" 2>/dev/null || true; wait "$server" || true; exit 0' INT TERM
+    trap stop INT TERM
     # shellcheck disable=SC2086 # a list of numbers
     while kill -0 $parts 2>/dev/null; do
         if ! kill -0 "$server" 2>/dev/null; then

@@ -26,7 +26,7 @@ from haop.runtimes.hosts import admission as host_admission
 from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh
 from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.stack import HostStack, on_each
-from haop.runtimes.names import service_of
+from haop.runtimes.names import is_node, service_of
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -291,13 +291,14 @@ class HostsRuntime(Runtime):
         containers.start(service.name)
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
-        """Send the stop signal, and wait."""
+        """Send the stop signal, and wait. A node without an init process, of an earlier release, gets it repeatedly."""
         containers = self._stack(name).containers
         if (found := containers.inspect(service_of(name))) and found["State"]["Running"]:
             self.resume(name)
             seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
-            is_node = any(node.name == name for node in self._spec.nodes)
-            containers.stop(service_of(name), seconds, progress=(lambda: self.work(name)) if is_node else None)
+            work = partial(self.work, name) if any(node.name == name for node in self._spec.nodes) else None
+            may_ignore = is_node(self._spec, name) and not found["HostConfig"].get("Init")
+            containers.stop(service_of(name), seconds, repeat_signal=may_ignore, progress=work)
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""
