@@ -3,10 +3,12 @@
 import os
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from haop.adoption import container
+from haop.postgres import replication
 from tests.shell import attempt
 
 # What `sync` does with -f. All of them log their arguments.
@@ -87,3 +89,15 @@ def test_stranded_node_has_a_hint_though_the_disk_had_no_room_for_the_reason(tmp
     (tmp_path / "fence.why").touch()
     commands = 'refuse() { echo "$1"; exit 78; }; read_marker'
     assert "haop rebuild db1" in attempt(["node/fence.sh"], commands, fence=tmp_path / "fence", HAOP_NODE="db1").stdout
+
+
+def test_promotion_on_a_full_disk_still_skips_a_timeline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If restore_command fails, the server takes the number of another node's timeline."""
+    commands = []
+    monkeypatch.setattr(replication, "standby_position", lambda _: Mock(timeline=1))
+    monkeypatch.setattr(replication, "override", lambda _, name, value: commands.append(value))
+    monkeypatch.setattr(replication, "restore_overrides", lambda _: None)
+    with replication.above_timeline(Mock(execute=lambda _: Mock(fetchone=lambda: None)), 2):
+        (command,) = commands
+    command = command.replace("%f", "00000002.history").replace("%p", "/dev/full")
+    assert subprocess.run(("sh", "-c", command), cwd=tmp_path, capture_output=True, check=False).returncode == 0
