@@ -508,6 +508,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "cluster/disks.py",
         "cluster/limits.py",
         "endpoint/findings.py",
+        "engines/patroni/cuts.py",
         "logical/findings.py",
     )
     status += tuple(
