@@ -12,6 +12,7 @@ In the Patroni image (compose/patroni/Dockerfile):
     rewind    wraps pg_rewind for Patroni
     clone     wraps pg_basebackup for Patroni
     keeper    keeps the WAL that these two discard, and reports lost commits; `diverged_wal` finds that WAL
+    last_primary  Patroni's callback: marks the primary, so that the loss of its data is reported
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 

@@ -11,23 +11,27 @@ import subprocess
 import time
 from pathlib import Path
 
-from haop.agent import etcd, keeper, start
+from haop.agent import diverged_wal, etcd, keeper, last_primary, start
 
 _RETRY_SECONDS = 5.0
 
 
-def keep_wal(config: etcd.Document, conninfo: str) -> None:
-    """By hard links, which need no space: the data directory is deleted next."""
+def account_for_old_data(config: etcd.Document, conninfo: str) -> None:
+    """Keep the WAL that only this node has, or report that it is gone."""
+    has_wal = diverged_wal.written_segments(Path(config["postgresql"]["data_dir"], "pg_wal"))
     while True:
         try:
-            wal = keeper.find(config, conninfo)
+            (keep_wal if has_wal else last_primary.report_missing_data)(config, conninfo)
             break
         except subprocess.CalledProcessError:
-            keeper.log(
-                f"the old data stay until the primary answers; if it was replaced: haop rebuild {config['name']}"
-            )
+            keeper.log(f"the clone waits for the primary; if that was replaced: haop rebuild {config['name']}")
             time.sleep(_RETRY_SECONDS)
-    if not wal:
+    last_primary.unmark(config)
+
+
+def keep_wal(config: etcd.Document, conninfo: str) -> None:
+    """By hard links, which need no space: the data directory is deleted next."""
+    if not (wal := keeper.find(config, conninfo)):
         return
     try:
         keeper.keep(config, wal, os.link)
@@ -60,7 +64,7 @@ def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--connstring", required=True)
     conninfo, config = parser.parse_known_args()[0].connstring, start.patroni_config()
-    keep_wal(config, conninfo)
+    account_for_old_data(config, conninfo)
     remove(Path(config["postgresql"]["data_dir"]))
     arguments = command(config["postgresql"], conninfo)
     os.execv(arguments[0], arguments)  # noqa: S606 - a fixed program

@@ -22,6 +22,7 @@ from haop.agent.diverged_wal import Diverged, Span, lsn_of
 
 T = TypeVar("T")
 
+SYNC_KEYS = ("config", "initialize", "sync-since")  # for `commits_waited`
 _RETRY_SECONDS = 2.0
 
 
@@ -34,7 +35,7 @@ def find(config: etcd.Document, conninfo: str) -> Diverged | None:
     settings = config["postgresql"]
     if not (segments := diverged_wal.written_segments(Path(settings["data_dir"], "pg_wal"))):
         return None
-    return diverged_wal.find(Path(settings["bin_dir"]), segments, _history_of(settings, conninfo))
+    return diverged_wal.find(Path(settings["bin_dir"]), segments, history_of(config, conninfo))
 
 
 def keep(config: etcd.Document, wal: Diverged, store: Callable[[Path, Path], object]) -> None:
@@ -48,21 +49,14 @@ def keep(config: etcd.Document, wal: Diverged, store: Callable[[Path, Path], obj
     extent = f"{wal.timeline}-{lsn_of(wal.begin)}-{lsn_of(wal.end)}".replace("/", "_")
     folder = next(home.glob(f"{extent}-*"), home / f"{extent}-{now:%Y%m%dT%H%M%SZ}")
     loss = None
-    if wal.may_have_commits and not _patiently(lambda: commits_waited(_state(keys), wal.timeline)):
-        loss = {
-            "node": node,
-            "timeline": wal.timeline,
-            "begin": wal.begin,
-            "end": wal.end,
-            "why": f"Patroni promoted a standby without them, and {node} has discarded them to follow it",
-            "kept": f".haop/salvage/{node}-{folder.name} (haop salvage list fetches it)",
-            "at": f"{now:%Y-%m-%d %H:%M:%S} UTC",
-        }
+    if wal.may_have_commits and not commits_waited(read(keys, *SYNC_KEYS), wal.timeline):
+        why = f"Patroni promoted a standby without them, and {node} has discarded them to follow it"
+        kept = f".haop/salvage/{node}-{folder.name} (haop salvage list fetches it)"
+        loss = loss_of(node, wal.timeline, wal.begin, wal.end, why, kept=kept)
     if not folder.exists():
         _fill(folder, wal, store, loss)
     if loss:
-        key = f"losses/open/{node}-{wal.timeline}-{wal.begin}-{wal.end}"
-        _patiently(lambda: keys.write({key: json.dumps(loss)}, (), {}))
+        report(keys, loss)
     log(f"WAL that only {node} has, {lsn_of(wal.begin)} to {lsn_of(wal.end)}, is kept in {folder}")
 
 
@@ -80,8 +74,26 @@ def log(message: str) -> None:
     sys.stderr.write(f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S}.000 UTC [{os.getpid()}] WARNING:  haop: {message}\n")
 
 
-def _state(keys: etcd.Keys) -> dict[str, str]:
-    return {name: entry.value for name, entry in keys.read("config", "initialize", "sync-since").items()}
+def loss_of(
+    node: str, timeline: int, begin: int, end: int | None, why: str, *, kept: str | None = None
+) -> etcd.Document:
+    """The fields of a `haop.project.losses.Loss`."""
+    at = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
+    return {"node": node, "timeline": timeline, "begin": begin, "end": end, "why": why, "kept": kept, "at": at}
+
+
+def report(keys: etcd.Keys, loss: etcd.Document) -> None:
+    write(keys, "losses/open/{node}-{timeline}-{begin}-{end}".format_map(loss), json.dumps(loss))
+
+
+def read(keys: etcd.Keys, *names: str) -> dict[str, str]:
+    """The values of these keys, once etcd answers."""
+    return {name: entry.value for name, entry in _patiently(lambda: keys.read(*names)).items()}
+
+
+def write(keys: etcd.Keys, name: str, value: str | None) -> None:
+    """Set a key, or delete it with None, once etcd answers."""
+    _patiently(lambda: keys.write({name: value}, (), {}))
 
 
 def _patiently(request: Callable[[], T]) -> T:
@@ -90,11 +102,13 @@ def _patiently(request: Callable[[], T]) -> T:
         try:
             return request()
         except requests.RequestException as error:
-            log(f"waiting for etcd before WAL is discarded: {error}")
+            log(f"waiting for etcd, which keeps the record of lost commits: {error}")
             time.sleep(_RETRY_SECONDS)
 
 
-def _history_of(settings: etcd.Document, conninfo: str) -> list[Span]:
+def history_of(config: etcd.Document, conninfo: str) -> list[Span]:
+    """The history of the server at `conninfo`; raises `subprocess.CalledProcessError` if it does not answer."""
+    settings = config["postgresql"]
     account = settings["authentication"]["replication"]
 
     def ask(command: str) -> str:

@@ -151,6 +151,23 @@ def test_rebuild_keeps_the_wal_of_a_node_that_cannot_be_rewound(haop, shop):
     assert [wal.node for wal in salvage.list_folders(shop.project)] == [old]
 
 
+def test_a_former_primary_without_its_data_may_have_lost_commits_but_a_standby_has_not(haop, shop):
+    def start_blank(name):
+        support.run_shell_on_node(shop, name, 'rm -rf "$PGDATA"')
+        start(shop, name)
+
+    former, primary, _ = names(shop)
+    assert command(haop, shop, "switchover", "--to", primary, "--yes").code == 0
+    until(lambda: f"losses/primary/{former}" not in survey.read(shop.engine).keys, "its callback")
+    shop.runtime.kill(former)
+    start_blank(former)
+    assert lost(shop) == []
+    fail_over(shop, primary)
+    start_blank(primary)
+    (message,) = lost(shop)
+    assert f"may be lost: the commits in the WAL of {primary}" in message
+
+
 def test_a_lag_prevents_the_failover_and_the_accepted_loss_is_reported_once(haop, shop, receiver):
     old, *standbys = names(shop)
     withhold_wal(shop, *standbys)

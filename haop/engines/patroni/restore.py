@@ -67,7 +67,8 @@ def complete(nodes: PatroniNodes) -> None:
     if client.read(members, tls, nodes.key("config")) is None:
         client.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
     client.write(members, tls, nodes.key(election.ABANDONED_KEY), dict.fromkeys(election.removed_nodes(nodes)))
-    for name in (*_STATE_KEYS, "restoring"):
+    marks = (f"losses/primary/{name}" for name in order)  # haop.agent.last_primary: these data are not lost
+    for name in (*_STATE_KEYS, *marks, "restoring"):
         client.delete(members, tls, nodes.key(name))
 
 

@@ -31,7 +31,7 @@ _POSTGRES = "999"  # the user postgres of the official image
 # A container of an older image gets the new patroni.yml, too, and must still be promoted.
 _PRE_PROMOTE = "sh -c '[ ! -x /opt/haop/pre_promote.py ] || exec /opt/haop/pre_promote.py'"
 # No launcher: the container of an older image must keep its WAL, too.
-_CLONE = f"env PYTHONPATH={_FILES / package.ARCHIVE} /opt/patroni/bin/python -m haop.agent.clone"
+_AGENT = f"env PYTHONPATH={_FILES / package.ARCHIVE} /opt/patroni/bin/python -m haop.agent"
 
 # Patroni writes these itself, the same for every node, from its dynamic configuration.
 _SHARED = {
@@ -312,7 +312,8 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
         "use_unix_socket": True,
         "use_unix_socket_repl": True,
         "create_replica_methods": ["haop", "basebackup"],
-        "haop": {"command": _CLONE, "keep_data": True},
+        "haop": {"command": f"{_AGENT}.clone", "keep_data": True},
+        "callbacks": dict.fromkeys(("on_start", "on_role_change"), f"{_AGENT}.last_primary"),
         "basebackup": [{"checkpoint": "fast"}],
         "authentication": {
             name: {"username": user, "password": password, **verification}

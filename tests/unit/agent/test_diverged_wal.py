@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from haop.agent import diverged_wal, keeper
+from haop.agent import diverged_wal, keeper, last_primary
 from haop.agent.diverged_wal import Span, history, outside
 
 SIZE = 64  # of a segment: it is taken from the files
@@ -75,3 +75,12 @@ def test_wal_that_cannot_be_read_may_have_commits(tmp_path, numbers, output, cod
 def test_whether_the_commits_of_timeline_2_waited(mode, since, expected):
     state = {"config": json.dumps({"synchronous_mode": mode}), "initialize": "7"}
     assert keeper.commits_waited(state | ({"sync-since": json.dumps(since)} if since else {}), 2) is expected
+
+
+@pytest.mark.parametrize(
+    ("primary", "marked", "expected"),
+    [(THIRD, 1, 0x90), (THIRD, 2, 0xA0), (THIRD, 3, 0xA0), (history(3, "1\t0/80\t\n"), 2, 0x80), (FIRST, 1, None)],
+)
+def test_where_the_primary_left_a_former_primary_that_has_no_data(primary, marked, expected):
+    span = last_primary.last_shared(primary, marked)
+    assert (span and span.end) == expected

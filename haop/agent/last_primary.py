@@ -1,0 +1,80 @@
+"""Reports that commits may be lost if a former primary returns without its data: then no WAL can show which.
+
+Patroni's callback marks a primary in etcd. The mark stays until the node follows a later timeline, or is cloned.
+"""
+
+import json
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from haop.agent import diverged_wal, etcd, keeper, start
+from haop.agent.diverged_wal import Span
+
+_POLL_SECONDS = 2.0
+
+
+def mark(config: etcd.Document) -> None:
+    """Record the timeline of this primary; Patroni calls back while the promotion is under way."""
+    keys, data = etcd.Keys.of_patroni(config), Path(config["postgresql"]["data_dir"])
+    newest = max((int(path.stem, 16) for path in data.glob("pg_wal/" + "[0-9A-F]" * 8 + ".history")), default=1)
+    timeline = newest + 1 if (data / "standby.signal").exists() else newest
+    value = json.dumps({"system": keeper.read(keys, "initialize").get("initialize"), "timeline": timeline})
+    keeper.write(keys, _key(config), value)
+
+
+def unmark_once_following(config: etcd.Document) -> None:
+    """Not at the start as a standby: its WAL may still be the only copy. Patroni's next callback ends this one."""
+    keys, folder = etcd.Keys.of_patroni(config), Path(config["postgresql"]["data_dir"], "pg_wal")
+    if not (found := keeper.read(keys, _key(config)).get(_key(config))):
+        return
+    while _timeline(folder) <= json.loads(found)["timeline"]:
+        time.sleep(_POLL_SECONDS)
+    unmark(config)
+
+
+def unmark(config: etcd.Document) -> None:
+    keeper.write(etcd.Keys.of_patroni(config), _key(config), None)
+
+
+def report_missing_data(config: etcd.Document, conninfo: str) -> None:
+    """Record the loss, if this node without WAL is marked, and its commits did not wait for a standby.
+
+    Raises:
+        subprocess.CalledProcessError: the server at `conninfo` does not answer.
+    """
+    keys, node = etcd.Keys.of_patroni(config), config["name"]
+    state = keeper.read(keys, _key(config), "losses/covered/", *keeper.SYNC_KEYS)
+    marked = json.loads(state.get(_key(config), "null"))
+    if not marked or marked["system"] != state.get("initialize") or keeper.commits_waited(state, marked["timeline"]):
+        return
+    span = last_shared(keeper.history_of(config, conninfo), marked["timeline"])
+    if span and span.end is not None and f"losses/covered/{span.timeline}-{span.end}" not in state:
+        why = f"Patroni promoted a standby that no commit waited for, and {node} has lost its data"
+        keeper.report(keys, keeper.loss_of(node, span.timeline, span.end, None, why))
+
+
+def last_shared(primary: Sequence[Span], timeline: int) -> Span | None:
+    """The span of the primary's history at whose end it left the former primary of that timeline."""
+    return next((span for span in reversed(primary[:-1]) if span.timeline <= timeline), None)
+
+
+def _timeline(folder: Path) -> int:
+    try:
+        return max((each.timeline for each in diverged_wal.written_segments(folder)), default=0)
+    except FileNotFoundError:  # the server has just recycled a segment
+        return 0
+
+
+def _key(config: etcd.Document) -> str:
+    return f"losses/primary/{config['name']}"
+
+
+def main() -> None:
+    """Patroni passes the event, the role and the cluster's name."""
+    (mark if sys.argv[2] == "primary" else unmark_once_following)(start.patroni_config())
+
+
+if __name__ == "__main__":
+    main()
