@@ -510,6 +510,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "endpoint/findings.py",
         "engines/patroni/cuts.py",
         "logical/findings.py",
+        "engines/patroni/lag.py",
     )
     status += tuple(
         f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler", "upgrade")
