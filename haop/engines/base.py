@@ -63,7 +63,8 @@ class Salvage:
         if self.complete and not self.bytes:
             return f"{self.standby} already had all WAL of {self.node}"
         span = f"{self.begin} to {self.reached}"
-        salvaged = f"salvaged {self.bytes} bytes of WAL of {self.node or 'an earlier primary'}, {span}, in {self.seconds:.2f} s"
+        source = self.node or "an earlier primary"
+        salvaged = f"salvaged {self.bytes} bytes of WAL of {source}, {span}, in {self.seconds:.2f} s"
         if self.complete:
             return salvaged
         if self.missing_bytes is None:
@@ -378,7 +379,7 @@ class Promotion:
         if self.confirmed and (complete := next((each for each in self.salvaged if each.complete), None)):
             return f"nothing; {self.node} has all WAL of {complete.node}"
         if self.confirmed:
-            return f"nothing; {self.node} has all that the standbys confirmed"
+            return f"nothing; {self.node} has every commit that a standby confirmed"
         if gap := next((each for each in self.salvaged if each.missing_bytes), None):
             return f"the commits in {size(gap.missing_bytes or 0)} of WAL, {gap.reached} to {gap.end}"
         troubles = (each.trouble for each in self.salvaged if each.trouble)

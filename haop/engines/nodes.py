@@ -8,9 +8,11 @@ from functools import partial
 
 from haop.engines import work
 from haop.engines.base import Switch
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec, Durability
+from haop.model.history import History
 from haop.model.lsn import Lsn
+from haop.model.promotion import Accept, Confirmations, Copy, may_promote
 from haop.model.server import Role, Server
 from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, no_primary_error
@@ -196,6 +198,33 @@ def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> 
                 waiting_for=f"{standby.name} to replay {position}",
                 hint="a long query on the standby may block replay",
                 progress=partial(replication.replay_work, connection, standby.name),
+            )
+
+
+def await_final_record(nodes: Nodes, last: Lsn) -> None:
+    """Wait until each standby of another cluster's stopped primary may be promoted; `last` begins its last record.
+
+    Raises:
+        HaopError: no node follows the other cluster, or the record does not arrive.
+    """
+    source = moved.SOURCE_NODE
+
+    def may_take_over(name: str, connection: BoundedConnection) -> bool:
+        at = replication.standby_position(connection)
+        ends = {name: at.received, source: Lsn(last.position + 1)}
+        copies = {each: Copy(History(at.timeline, end)) for each, end in ends.items()}
+        return may_promote(Confirmations(primaries=frozenset({source})), name, copies, Accept.NOTHING).allowed
+
+    if not (standbys := nodes.observe().standbys):
+        raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
+    for node in standbys:
+        with connected(node.endpoint, nodes.accounts.admin) as connection:
+            wait_until(
+                partial(may_take_over, node.name, connection),
+                deadline=_REPLAY_SECONDS,
+                pause=0.01,
+                waiting_for=f"{node.name} to receive the end of the WAL at {last}",
+                progress=partial(replication.replay_work, connection, node.name),
             )
 
 

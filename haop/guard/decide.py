@@ -278,7 +278,7 @@ def _start_standby(view: View, now: float, other_than: Node | None = None) -> Re
         if node is other_than or not node.inspection or not node.inspection.has_standby_data:
             continue
         waits = is_primary_gone and node.inspection.rejoining and now - node.answered > _ANSWERS_SECONDS
-        if (node.down or waits) and (decision := _repair(node, "not running, and there is no primary", now)):
+        if (node.down or waits) and (decision := _repair(node, "does not answer, and there is no primary", now)):
             return decision
     return None
 

@@ -95,9 +95,12 @@ def may_promote(record: Confirmations, name: str, copies: Mapping[str, Copy], ac
     if len(unknown) < record.quorum:
         return Verdict(allowed=True)
     if record.quorum:
-        why = f"{' or '.join(unknown)} may have confirmed later ones"
+        why = f"{' or '.join(unknown)} may have confirmed later commits"
     else:
-        unknown, why = [], f"{' or '.join(sorted(record.primaries - known)) or 'the last primary'} may have later ones"
+        unknown, why = (
+            [],
+            f"{' or '.join(sorted(record.primaries - known)) or 'the last primary'} may have later commits",
+        )
     return Verdict(
         allowed=accept is not Accept.NOTHING,
         risk=f"{name} may lack acknowledged writes: {why}",

@@ -44,7 +44,7 @@ class Loss:
     def extent(self) -> str:
         """A phrase that completes "Lost: "."""
         if self.end is None:
-            return f"the commits in the WAL of {self.node} after {Lsn(self.begin)}"
+            return f"the commits in the WAL of {self.node}{f' after {Lsn(self.begin)}' if self.begin else ''}"
         span = f"{Lsn(self.begin)} to {Lsn(self.end)}"
         return f"the commits in {size(self.end - self.begin)} of WAL of {self.node}, {span}"
 

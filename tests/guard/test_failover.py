@@ -232,6 +232,7 @@ def test_guard_does_not_start_node_during_rebuild(shop: Cluster, monkeypatch: py
         start(service)
 
     monkeypatch.setattr(shop.runtime, "start", late)
+    before = len(events(shop, "guard repair"))
     rejoin.rebuild(shop, standby, Quiet())
-    assert not [line for line in events(shop, "guard repair") if "on its way" not in line]
+    assert not [line for line in events(shop, "guard repair")[before:] if "being cloned" not in line]
     await_healthy(shop)

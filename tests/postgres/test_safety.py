@@ -98,7 +98,7 @@ def test_sync_failover_is_refused_while_a_standby_is_unreachable(shop: Cluster) 
     shop.runtime.kill(old)
     try:
         engine, policy = support.streaming(shop), PromotionPolicy(salvage=False)
-        risk = f"{first} may lack acknowledged writes: {second} may have confirmed later ones"
+        risk = f"{first} may lack acknowledged writes: {second} may have confirmed later commits"
         for to in (None, first):
             with pytest.raises(Refused, match=risk):
                 _ = Failover(engine, to, policy).plan

@@ -4,6 +4,7 @@ Local only: tests/unit/simulation searches the timings, and tests/soak runs such
 """
 
 import json
+import re
 
 import pytest
 
@@ -142,3 +143,41 @@ def test_a_standby_that_is_being_cloned_does_not_spoil_a_salvage(shop):
     shop.runtime.start(shop.engine.services()["db2"])  # it waits for a primary to clone
     assert failover.execute(shop, None, lambda *_: None).complete
     assert support.sql(shop, "db3", ROWS) == [(100,)]
+
+
+def test_a_timeline_that_was_given_up_does_not_win_the_next_failover(shop, run):
+    shop.runtime.kill("db1")
+    failover.execute(shop, "db2", lambda *_: None)
+    shop.runtime.stop("db3")
+    lose_disk(shop, "db2")
+    assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 0
+    run("up")
+    support.sql(shop, "db1", "INSERT INTO paid SELECT generate_series(1, 100)")
+    assert "haop rebuild db3" in run("status").out
+    shop.runtime.kill("db1")
+    run("failover", "--yes")
+    assert (support.primary_of(shop), support.sql(shop, "db2", ROWS)) == ("db2", [(100,)])
+    assert run("rebuild", "db3", "--yes").code == 0
+
+
+def test_removing_the_confirming_standby_from_haop_toml_does_not_allow_the_failover(shop, run):
+    commit_that_only_db2_confirms(shop)
+    for node in ("db2", "db1"):
+        lose_disk(shop, node)
+    shop.runtime.remove("db2")
+    config = shop.project.root / "haop.toml"
+    config.write_text(re.sub(r'\[\[nodes]]\nname = "db2".*\nport = .*\n', "", config.read_text()))
+    refused = run("failover", "--yes")
+    assert (refused.code, "db2 may have confirmed" in refused.err, '"db2"' in config.read_text()) == (2, True, False)
+
+
+def test_the_hint_after_a_failed_salvage_names_the_intact_primary(shop, run):
+    commit_that_only_db2_confirms(shop)
+    unconfirmed_standbys.doubt(shop.project, "db1")
+    shop.runtime.kill("db1")
+    support.run_shell_on_node(shop, "db1", 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
+    failed = run("failover", "--yes")
+    assert (failed.code, "make db1 primary again: haop failover --to db1;" in failed.err) == (1, True)
+    support.run_shell_on_node(shop, "db1", 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
+    assert run("failover", "--to", "db1", "--yes").code == 0
+    assert (support.sql(shop, "db1", ROWS), run("up").code) == ([(100,)], 0)

@@ -1,6 +1,7 @@
 """Which node of a Patroni cluster starts first, and when that needs `--accept-loss`."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -61,6 +62,8 @@ def test_nodes_with_different_databases_are_refused():
         ({"db2": data(5, 1), "db3": data(6)}, SYNC, ["db1"], [], "the host of the last primary db1"),
         (STANDBYS, ASYNC, [], ["db1"], "the last primary db1"),
         ({"db2": data(5, complete=True)}, ASYNC, [], ["db1"], None),
+        ({"db2": data(5, complete=True)}, replace(ASYNC, position=Lsn(125)), [], ["db1"], None),
+        ({"db2": data(5, complete=True)}, replace(ASYNC, position=Lsn(400)), [], ["db1"], "the last primary db1"),
         ({"db2": data(5, 1, complete=True)}, ASYNC, [], ["db1"], "the last primary db1"),
     ],
 )

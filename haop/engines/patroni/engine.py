@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 from haop.engines import discarded_wal
 from haop.engines.base import EventCallback, ignore_event
-from haop.engines.nodes import await_replay
+from haop.engines.nodes import await_final_record, await_replay
 from haop.engines.patroni import (
     converge,
     dynamic_configuration,
@@ -173,7 +173,7 @@ class PatroniEngine(PatroniNodes):
         return None if etcd_members.has_majority(self) else "etcd has no majority there"
 
     def await_final_record(self, last: Lsn) -> None:
-        move.await_final_record(self, last)
+        await_final_record(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         move.take_over(self, last, progress)

@@ -9,6 +9,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converge import Converging
 from haop.engines.patroni.roles import await_primary
 from haop.errors import ConnectionFailed, NoPrimary, Refused
+from haop.model.history import History
 from haop.model.promotion import Accept, Copy, Verdict, may_promote, most_advanced, standby_copies
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
@@ -34,8 +35,8 @@ class Failover:
         return self._decision[0]
 
     @cached_property
-    def _decision(self) -> tuple[Promotion, Copy | None, Verdict]:
-        """The plan, the WAL of its node if that is a running standby, and what may be lost."""
+    def _decision(self) -> tuple[Promotion, History, Verdict]:
+        """The plan, the WAL of its node, and what may be lost."""
         status = self._nodes.observe()
         last_leader = self._require_no_primary(status)
         lost = etcd_quorum.lost_hosts(self._nodes)
@@ -56,7 +57,7 @@ class Failover:
             for name, data in surveyed.found.items()
         }
         copies = {**standbys, **stopped}
-        eligible = {name: copy for name, copy in copies.items() if name in standbys or (lost and copy.eligible)}
+        eligible = copies if lost else standbys  # with a majority, `haop up` starts a stopped node
         if not eligible:
             raise NoPrimary("no node that answers has data: there is nothing to promote", hint="haop up")
         name = self._to or most_advanced(eligible)[0]
@@ -73,7 +74,7 @@ class Failover:
         candidates = {node.name: found[node.name] for node in status.nodes}
         return (
             Promotion(name, (), without=lost, confirmed=verdict.risk is None, candidates=candidates),
-            standbys.get(name),
+            copies[name].history,
             verdict,
         )
 
@@ -109,9 +110,8 @@ class Failover:
             return self._promote(progress, note)
 
     def _promote(self, progress: Progress, note: EventCallback) -> Promotion:
-        plan, copy, verdict = self._decision
-        if copy:  # else the election reports it
-            survey.record_loss(self._nodes, plan.node, copy.history, verdict)
+        plan, history, verdict = self._decision
+        survey.record_loss(self._nodes, plan.node, history, verdict)
         if plan.without:
             etcd_quorum.force_new_cluster(self._nodes, progress)
             if plan.node in standby_copies(self._nodes.observe()):

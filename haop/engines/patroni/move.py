@@ -3,9 +3,9 @@
 Until the takeover it is a Patroni standby cluster: its leader replicates from the other cluster's primary.
 """
 
-from functools import partial
 from pathlib import PurePosixPath
 
+from haop.engines.nodes import await_final_record
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converge import Converging
@@ -24,7 +24,7 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _CLONE_SECONDS = 1800.0  # without progress; the checkpoint of the other cluster, with which a clone begins, shows none
-_LAST_BYTES_SECONDS, _TAKE_OVER_SECONDS, _STALLED_SECONDS = 60.0, 60.0, 60.0
+_TAKE_OVER_SECONDS = _STALLED_SECONDS = 60.0
 _NO_SOURCE = Endpoint("moved.invalid", 5432)  # a name that never exists (RFC 2606)
 
 
@@ -87,25 +87,6 @@ def _without_old_settings(nodes: PatroniNodes) -> ClusterStatus:
         with connected(node.endpoint, nodes.accounts.admin) as connection:
             replication.reset_replication_settings(connection)
     return observed
-
-
-def await_final_record(nodes: PatroniNodes, last: Lsn) -> None:
-    """Wait until all nodes have received the WAL record at `last`: Patroni may promote any of them.
-
-    Raises:
-        HaopError: no node runs, or the record does not arrive.
-    """
-    if not (standbys := nodes.observe().standbys):
-        raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
-    for node in standbys:
-        with connected(node.endpoint, nodes.accounts.admin) as connection:
-            wait_until(
-                lambda: replication.received(connection, last),
-                deadline=_LAST_BYTES_SECONDS,
-                pause=0.01,
-                waiting_for=f"{node.name} to receive the end of the WAL at {last}",
-                progress=partial(replication.replay_work, connection, node.name),
-            )
 
 
 def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:

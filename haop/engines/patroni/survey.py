@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
@@ -39,6 +40,8 @@ done
 """
 _RECORD = re.compile(r"(\d+) rmgr: .*? lsn: (\w+/\w+), prev .*? desc: (\w*)")
 
+_CHECKPOINT_BYTES = 168  # the record, and a page header within it
+
 _MEMBERS = "members/"
 
 
@@ -63,6 +66,7 @@ class LastLeader:
     timeline: int = 1
     synchronous: frozenset[str] = frozenset()  # standbys
     quorum: int = 0  # this many of them may lack an acknowledged write
+    position: Lsn = field(default=Lsn(0))  # of its WAL, at its last HA loop
 
 
 def most_advanced(found: Mapping[str, DataDirectory], last_leader: LastLeader | None) -> str:
@@ -114,7 +118,9 @@ def may_start(
         removed: nodes that have data, but are not in haop.toml.
     """
     record, data = confirmations(last_leader), found[name]
-    is_whole = not silent and (data.complete or not (blank or removed))
+    # A standby that was off has the shutdown checkpoint, but nothing of the primary's next start.
+    ran_again = last_leader is not None and last_leader.position - data.history.end > _CHECKPOINT_BYTES
+    is_whole = not silent and ((data.complete and not ran_again) or not (blank or removed))
     if last_leader is None:  # any node may have been the last primary
         record = replace(
             record, primaries=frozenset({*found, *silent, *removed, *(() if data.complete or data.primary else blank)})
@@ -142,6 +148,12 @@ def _missing_data(last_leader: LastLeader | None, silent: Collection[str], remov
 
 def record_loss(nodes: PatroniNodes, name: str, history: History, verdict: Verdict) -> None:
     """Report that a node becomes the primary although it may lack acknowledged writes."""
+    with suppress(HaopError, OSError):  # a failover without a majority goes on with an election
+        if any(
+            (loss.timeline, loss.begin) == (history.timeline, history.end.position)
+            for loss in losses.read(nodes.project)
+        ):
+            return
     if verdict.risk:
         holder = verdict.ahead or next(reversed(verdict.unknown), "the last primary")
         why = f"{name} became the primary; {verdict.risk}"
@@ -264,6 +276,7 @@ class EtcdKeys:
             timeline=last[0] + 1,
             synchronous=frozenset(filter(None, (sync.get("sync_standby") or "").split(","))),
             quorum=sync.get("quorum") or 0,
+            position=Lsn(self.document("status").get("optime") or 0),
         )
 
     def misplaced(self, spec: ClusterSpec) -> Mapping[str, str]:

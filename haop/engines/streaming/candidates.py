@@ -10,7 +10,7 @@ from haop.engines.streaming.members import Members
 from haop.errors import HaopError
 from haop.model.history import History
 from haop.model.lsn import Lsn
-from haop.model.promotion import Accept, Copy, Verdict, may_promote, most_advanced, standby_copies
+from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promote, most_advanced, standby_copies
 from haop.model.server import Role
 from haop.model.status import ClusterStatus, Unreachable
 
@@ -55,13 +55,15 @@ def of_former_primary(members: Members, status: ClusterStatus, name: str, accept
     recorded = frozenset() if was_promoted_by_hand else last_primaries(members, status, read=former) - superseded
     unfenced = {each for each, copy in former.items() if copy.eligible}
     record = unconfirmed_standbys.confirmations(members.project, recorded | unfenced | {name})
+    if unfenced - {name}:  # the record does not cover two primaries
+        record = Confirmations(primaries=record.primaries)
     return may_promote(record, name, {**former, **standby_copies(status), name: Copy(own)}, accept)
 
 
 def last_primaries(members: Members, status: ClusterStatus, read: Collection[str] = ()) -> frozenset[str]:
     """The recorded last primaries, without a standby whose promotion has failed. `read` nodes need no second look."""
     recorded = members.promotions.last_primaries - {node.name for node in status.standbys}
-    return frozenset(name for name in recorded if name in read or members.role_on_disk(name) is not Role.STANDBY)
+    return frozenset(name for name in recorded if name in read or not _has_standby_data(members, name))
 
 
 def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]:
@@ -73,7 +75,7 @@ def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]
     silent = [node for node in status.nodes if isinstance(node, Unreachable) or node.service.intruder]
     copies = {
         node.name: Copy(
-            History(0, Lsn(0)) if node.service.needs_rebuild else _history(members, node.name),
+            History(0, Lsn(0)) if node.service.needs_rebuild else history_on_disk(members, node.name),
             exact=False,
             eligible=not node.service.fenced,
         )
@@ -83,7 +85,8 @@ def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]
     return {name: copies[name] for name in most_advanced(copies)}
 
 
-def _history(members: Members, name: str) -> History:
+def history_on_disk(members: Members, name: str) -> History:
+    """The timeline of a stopped node, up to its first position; timeline 0 if its data are unreadable."""
     with suppress(HaopError, OSError):
         return salvage.history_on_disk(members.data, name, members.promotions.timeline)
     return History(0, Lsn(0))
@@ -106,8 +109,8 @@ def hint(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -
     """The way out if a node may not become the primary. It names no loss of a more complete copy."""
     if verdict.rival:
         return (
-            f"choose: haop failover --to {name} --accept-loss, or --to {verdict.ahead}; WAL that only the other has is "
-            "kept when it rejoins"
+            f"choose: haop failover --to {name} --accept-loss, or haop failover --to {verdict.ahead} --accept-loss; "
+            "WAL that only the other has is kept when it rejoins"
         )
     if verdict.ahead:
         is_fenced = status.node(verdict.ahead).service.fenced
@@ -117,6 +120,10 @@ def hint(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -
     if standbys := [each for each in verdict.unknown if _has_standby_data(members, each)]:
         wait = f"wait until {' and '.join(standbys)} has started and replayed its WAL: haop up, then haop failover"
         return f"{wait}; only if that is impossible, {accept}"
+    for each in (each for each in former_primaries(members, status) if each in verdict.unknown):
+        if of_former_primary(members, status, each, Accept.NOTHING).allowed:
+            again = f"haop failover --to {each}" if status.node(each).service.fenced else "haop up"
+            return f"make {each} primary again: {again}; if it does not start, {accept}"
     return f"bring back the disk of {' or '.join(verdict.unknown) or 'the last primary'}, then haop up; or {accept}"
 
 

@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, nullcontext
 
 from haop.engines import discarded_wal
 from haop.engines.base import EventCallback, Rejoining, ignore_event
-from haop.engines.nodes import await_replay
+from haop.engines.nodes import await_final_record, await_replay
 from haop.engines.streaming import (
     converge,
     following,
@@ -144,7 +144,7 @@ class StreamingEngine(Members):
         return None
 
     def await_final_record(self, last: Lsn) -> None:
-        move.await_final_record(self, last)
+        await_final_record(self, last)
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         move.take_over(self, last, progress)
@@ -187,9 +187,6 @@ class Rebuild:
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
         # The guard would start a stopped node, too.
         with guard_hold.hold(self._members.project, "rebuild"), progress.step(title):
-            if self._node in unconfirmed_standbys.confirmed(self._members.project):
-                # A clone from a backup has less than the node has confirmed, until it has caught up.
-                unconfirmed_standbys.add(self._members.project, [self._node])
             rejoin.Rebuild(self._members, self._node).run(note)
             sync_standbys.restore(self._members)
         return self._members.last_decision(self._node, begun)

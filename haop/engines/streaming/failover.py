@@ -150,8 +150,9 @@ class Failover:
                 for name, fence in fencing.items():
                     promotions.await_fence(members.data, name, fence, self._note)
                 # A primary that only haop could not reach kept writing until it was fenced: compare the standbys again.
-                status = members.observe(self._silent) if len(status.standbys) > 1 else status
-                best, ready = self._most_advanced(status) if len(status.standbys) > 1 else (planned.node, None)
+                has_choice = len(status.standbys) > 1
+                status = members.observe(self._silent) if has_choice else status
+                best, ready = self._most_advanced(status) if has_choice else (planned.node, None)
                 if best == planned.node and not ready:
                     return self._promote(standby, status, planned, self._salvage(standby, status, planned))
         if ready and (done := self._promote_sooner(status, replace(planned, node=ready), best)):
@@ -165,16 +166,23 @@ class Failover:
         for each in (*planned.fence, name):  # its script may be waiting for a primary to follow
             members.data.fence(each)
         if not planned.confirmed:
-            own = candidates.former_primaries(members, status)[name].history
-            later = " or ".join(sorted(members.promotions.last_primaries - {name} or planned.fence)) or "another node"
-            why = f"{name} was made primary again without them"
-            loss = losses.Loss(
-                node=later, timeline=members.promotions.timeline, begin=own.end.position, end=None, why=why
-            )
-            losses.add(members.project, loss)
-            unconfirmed_standbys.forget(members.project)  # it describes the commits of another primary
+            self._give_up_later_timelines(status, planned)
         recovery.reinstate(members, name)
         return planned
+
+    def _give_up_later_timelines(self, status: ClusterStatus, planned: Promotion) -> None:
+        """Report the loss. The node goes on with its old timeline, so a later one would count as more advanced."""
+        members, name = self._members, planned.node
+        own = candidates.history_on_disk(members, name)
+        later = " or ".join(sorted(members.promotions.last_primaries - {name} or planned.fence)) or "another node"
+        why = f"{name} was made primary again without them"
+        losses.add(
+            members.project, losses.Loss(node=later, timeline=members.promotions.timeline, begin=0, end=None, why=why)
+        )
+        unconfirmed_standbys.forget(members.project)  # it describes the commits of another primary
+        for node in status.nodes:
+            if members.role_on_disk(node.name) and own.is_behind(candidates.history_on_disk(members, node.name)):
+                members.data.fence(node.name, damaged=True)
 
     def _most_advanced(self, status: ClusterStatus) -> tuple[str, str | None]:
         """The standby to promote, now that every primary is fenced, and a standby that may be ready sooner.

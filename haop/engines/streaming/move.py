@@ -1,18 +1,19 @@
 """`haop move` on a streaming cluster: retire it for another cluster, or take over from that cluster again."""
 
 from haop.engines.base import ignore_event
+from haop.engines.nodes import await_final_record
 from haop.engines.streaming import candidates
 from haop.engines.streaming.members import Members, shutdown_checkpoint, stop_cleanly
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
+from haop.model.promotion import most_advanced, standby_copies
 from haop.model.service import State
 from haop.model.status import Reachable
-from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
-_LAST_BYTES_SECONDS, _FOLLOW_SECONDS = 60.0, 600.0
+_FOLLOW_SECONDS = 600.0
 
 
 def retire(members: Members, progress: Progress) -> Lsn:
@@ -61,24 +62,6 @@ def _start(members: Members, name: str, progress: Progress) -> None:
     members.runtime.start(services[name])
 
 
-def await_final_record(members: Members, last: Lsn) -> None:
-    """Wait until the standby has received the WAL record at `last`.
-
-    Raises:
-        HaopError: no node follows the other cluster, or the record does not arrive.
-    """
-    if not (name := _running_standby(members)):
-        raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
-    with connected(members.runtime.endpoint(name), members.accounts.admin) as connection:
-        wait_until(
-            lambda: replication.received(connection, last),
-            deadline=_LAST_BYTES_SECONDS,
-            pause=0.01,
-            waiting_for=f"{name} to receive the end of the WAL at {last}",
-            progress=lambda: replication.replay_work(connection, name),
-        )
-
-
 def take_over(members: Members, last: Lsn, progress: Progress) -> None:
     """Promote the standby; start it first if necessary."""
     if members.observe().primary:
@@ -107,7 +90,7 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
 
 def _running_standby(members: Members) -> str | None:
     """The node that is running as a standby of the other cluster, if any."""
-    return next((node.name for node in members.observe().standbys), None)
+    return next(iter(most_advanced(standby_copies(members.observe()))), None)
 
 
 def _former_primary(members: Members) -> str:

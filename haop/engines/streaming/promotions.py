@@ -105,8 +105,8 @@ class Promotions:
 
     @property
     def last_primaries(self) -> frozenset[str]:
-        """The last primary, and the node that may have been promoted after it."""
-        return frozenset(self._nodes) & {self._last_primary(), self.pending}
+        """The last primary, and the node that may have been promoted after it. `haop.toml` may have lost the first."""
+        return frozenset(filter(None, (self._last_primary(), self.pending)))
 
     def was_not_promoted(self, node: str) -> bool:
         """Whether that node was to be promoted but has not begun its new timeline: it has not accepted any writes."""

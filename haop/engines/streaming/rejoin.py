@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Rejoining
+from haop.engines.streaming import sync_standbys, unconfirmed_standbys
 from haop.engines.streaming.following import await_streaming, lost_slot_remark, restart_as_standby, wal_removed
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, Refused
@@ -132,6 +133,9 @@ class Rebuild:
         if not (self._members.data.rebuilding(self._node) and state is State.RUNNING):
             self._take_down(status)
             note("stopped", self._node)
+            if self._members.sync:  # a clone from a backup begins with less WAL than the node has confirmed
+                unconfirmed_standbys.doubt(self._members.project, primary)
+                sync_standbys.restore(self._members)
         with self._restored_on_error(start_again=state in {State.RUNNING, State.PAUSED}):
             self._members.data.readmit(self._node, rebuild=True)
             self._runtime.start(self._members.services()[self._node])

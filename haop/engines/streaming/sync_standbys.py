@@ -178,8 +178,7 @@ class SyncStandbys:
 
     def _record_removed(self, synchronous: set[str], primary: Reachable) -> tuple[str, ...]:
         """Record standbys that are no longer synchronous after a manual change or a change of `haop.toml`."""
-        known = {ARCHIVE, *(node.name for node in self._project.spec.nodes)} - {primary.name}
-        unrecorded = sorted((unconfirmed_standbys.confirmed(self._project) & known) - synchronous)
+        unrecorded = sorted(unconfirmed_standbys.confirmed(self._project) - {primary.name} - synchronous)
         if not unrecorded:
             return ()
         unconfirmed_standbys.add(self._project, unrecorded)

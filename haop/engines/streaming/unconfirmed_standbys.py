@@ -38,7 +38,8 @@ def confirmations(project: Project, primaries: frozenset[str]) -> Confirmations:
     """
     if not project.spec.synchronous:
         return Confirmations(primaries=primaries)
-    record, standbys = _read(project), frozenset(node.name for node in project.spec.nodes) - primaries
+    record = _read(project)
+    standbys = frozenset(_nodes(project, record)) - primaries
     return Confirmations(
         primaries=primaries,
         standbys=standbys,
@@ -62,7 +63,7 @@ def read(project: Project) -> Mapping[str, Unconfirmed]:
     if not project.spec.synchronous:
         return {}
     record = _read(project)
-    names = [*(node.name for node in project.spec.nodes), *([ARCHIVE] if project.spec.zero_loss else [])]
+    names = [*_nodes(project, record), *([ARCHIVE] if project.spec.zero_loss else [])]
     return {name: record.unconfirmed.get(name, Unconfirmed()) for name in names if name not in record.confirmed}
 
 
@@ -114,6 +115,16 @@ def settle(project: Project, primary: str) -> None:
     """
     if project.spec.synchronous:
         remove(project, {primary})
+
+
+def doubt(project: Project, primary: str) -> None:
+    """Record that each standby must confirm anew: one of them may lose WAL that only it has confirmed.
+
+    Raises:
+        HaopError: the record cannot be written.
+    """
+    if standbys := confirmed(project) - {primary, ARCHIVE}:
+        add(project, standbys)
 
 
 def confirmed(project: Project) -> frozenset[str]:
@@ -172,6 +183,12 @@ def reserve(project: Project) -> None:
 class _Record:
     confirmed: frozenset[str]
     unconfirmed: Mapping[str, Unconfirmed]
+
+
+def _nodes(project: Project, record: _Record) -> list[str]:
+    """Those of `haop.toml`, and those that were removed from it: they may have confirmed the last commits."""
+    recorded = sorted({*record.confirmed, *record.unconfirmed} - {ARCHIVE})
+    return [*dict.fromkeys([*(node.name for node in project.spec.nodes), *recorded])]
 
 
 def _path(project: Project) -> Path:
