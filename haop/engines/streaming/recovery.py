@@ -9,7 +9,7 @@ from haop.model.promotion import Accept
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
-from haop.postgres import replication
+from haop.postgres import control, replication
 from haop.postgres.connection import connected
 from haop.system.waiting import wait_until
 
@@ -55,8 +55,12 @@ def require_last(members: Members, name: str | None = None) -> str:
 
 def require_last_if_primary(members: Members, name: str) -> None:
     """Like `require_last`, before any start without a primary. Restored data replace the history on purpose."""
-    if members.promotions.last_primaries - {name} and members.may_be_primary(name) and not members.data.replacing(name):
-        require_last(members, name)
+    if members.promotions.last_primaries <= {name} or not members.may_be_primary(name) or members.data.replacing(name):
+        return
+    with suppress(HaopError):
+        if control.parse(members.data.read(name, control.PATH) or b"").standby:
+            return  # it was killed during a promotion by hand, and starts as a standby
+    require_last(members, name)
 
 
 def start_without_primary(members: Members, name: str) -> None:
