@@ -39,7 +39,7 @@ record_identity() {  # data directory: nodes refuse data with another system ide
     own "$HAOP_CLUSTER/system_identifier.new"
     flush "$HAOP_CLUSTER"
     mv "$HAOP_CLUSTER/system_identifier.new" "$HAOP_CLUSTER/system_identifier"
-    flush "$HAOP_CLUSTER"  # it may be on another disk than the data
+    sync "$HAOP_CLUSTER"  # only the rename: writes are stopped, and a flush of a busy disk takes long
 }
 
 make_node_data() {  # data directory
