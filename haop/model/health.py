@@ -67,8 +67,7 @@ def _fences(status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _primaries(status: ClusterStatus) -> Iterator[Finding]:
-    # A higher timeline is a later promotion: haop never reuses a timeline number.
-    primaries = sorted(status.primaries, key=lambda node: (node.server.timeline, node.server.lsn))
+    primaries = status.primaries[::-1]
     if status.refusing_primary:
         return  # reported by its own finding
     if not primaries and status.standbys:
@@ -292,7 +291,8 @@ def _standby(status: ClusterStatus, node: Reachable, spec: NodeSpec) -> Iterator
             severity=Severity.ERROR,
             node=name,
             message=f"{name} cannot follow the primary: {diverged}",
-            hint=f"make it a standby again: haop rejoin {name} (discards the writes that only {name} has)",
+            hint=f"{name} may be the only copy of its last commits: first save what you need (haop psql {name}); "
+            f"only then discard them: haop rejoin {name}",
         )
     elif (is_lost := not status.streams(name) and slot and slot.wal_status == "lost") or status.lacks_wal(name):
         yield Finding(

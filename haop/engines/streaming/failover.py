@@ -342,7 +342,8 @@ class Failover:
     def _mark_damaged(self, name: str) -> None:
         """Mark a node that cannot be rewound. If marking fails, the node's rejoin detects the damage."""
         try:
-            self._members.data.fence(name, damaged=True)
+            if self._members.role_on_disk(name):  # data that vanished during the salvage look damaged, too
+                self._members.data.fence(name, damaged=True)
         except (HaopError, OSError) as error:
             self._note(f"has damaged WAL, but cannot be marked for a rebuild: {error}", name)
 
