@@ -139,12 +139,14 @@ class OldContainerClient:
         """Wait until the server of a container that was just started answers; the arguments are those of `find`."""
 
         def answering() -> tuple[OldContainer, OldServer] | None:
+            if not (old := self.find(started.id)).running:
+                raise HaopError(f"{name} has ended", hint=hint)
             with suppress(HaopError):
-                old = self.find(reference, folder)
                 return old, self.query_server(old)
             return None
 
-        name = self.find(reference, folder).name
+        started = self.find(reference, folder)
+        name = started.name
         hint = f"see why: docker logs {name}; then run the same command again"
         return wait_until(
             answering,

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 
 from haop.cluster import Cluster
 from haop.cluster.feature import planned_stop, prepare_switchover
@@ -112,6 +113,13 @@ def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None
     def problems() -> set[str]:
         return {finding.message for finding in engine.findings(engine.observe())}
 
+    def works(name: str) -> bool:
+        if problems() <= before:
+            return True
+        if cluster.runtime.state(name).state is State.STOPPED:
+            raise HaopError(f"{name} has ended after its restart", hint=f"haop logs --node {name}")
+        return False
+
     before = problems()
     with audited(cluster.project, "restart") as outcome:
         outcome.detail = ", ".join(names)
@@ -120,5 +128,5 @@ def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None
                 cluster.runtime.stop(name)
                 cluster.runtime.create(services, progress.step)
                 cluster.runtime.start(services[name])
-                wait_until(lambda: problems() <= before, deadline=60, pause=0.2, waiting_for=f"{name} to work again")
+                wait_until(partial(works, name), deadline=60, pause=0.2, waiting_for=f"{name} to work again")
         engine.await_streaming(frozenset(), _STREAMING_SECONDS)  # commits may wait for one of them

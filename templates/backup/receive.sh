@@ -147,7 +147,9 @@ ANSWER
         now=$(received_lsn) || return 1
         if [ ! -d "$wal" ] || [ -z "$now" ]; then return 1; fi
         if [ "$(position "$now")" -ge "$(position "$written")" ]; then
-            sync -d "$wal"/*.partial 2>/dev/null || true
+            for partial in "$wal"/*.partial; do  # one that is complete meanwhile has been flushed, and renamed
+                if ! sync -d "$partial" 2>/dev/null && [ -e "$partial" ]; then return 1; fi
+            done
             confirmed="$asked $timeline $written"
             echo "$confirmed" | write_file "$repository/current" 2>/dev/null
             return

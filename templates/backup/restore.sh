@@ -154,8 +154,8 @@ wait_throttled() {
         trap '' INT TERM
         while script_is_running; do
             sleep 0.5
-            # Flushing during the copy shortens the final flush.
-            case $purpose in primary | separate | standby) flush "${folder%/*}" ;; esac
+            # Flushing during the copy shortens the final flush. That would not report an error again, so the copy ends.
+            case $purpose in primary | separate | standby) (flush "${folder%/*}") || break ;; esac
         done
         kill -KILL "$worker"  # it may be stopped
     } >/dev/null 2>&1 5>&- 7<&- &

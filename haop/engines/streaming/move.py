@@ -8,7 +8,7 @@ from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.promotion import most_advanced, standby_copies
 from haop.model.service import State
-from haop.model.status import Reachable
+from haop.model.status import NodeStatus, Reachable
 from haop.postgres.connection import connected
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -67,12 +67,13 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
     if members.observe().primary:
         return
     if not _running_standby(members):
-        _start(members, _former_primary(members), progress)
+        former = _former_primary(members)
+        _start(members, former, progress)
         wait_until(
-            lambda: _running_standby(members) or members.observe().primary,
+            lambda: isinstance(_unless_ended(members, former), Reachable),
             deadline=_FOLLOW_SECONDS,
             pause=0.2,
-            waiting_for="a node to start",
+            waiting_for=f"{former} to start",
             hint="haop status, then haop logs",
             progress=members.work_of_all,
         )
@@ -108,7 +109,12 @@ def _former_primary(members: Members) -> str:
 
 
 def _streams(members: Members, name: str) -> bool:
+    node = _unless_ended(members, name)
+    return isinstance(node, Reachable) and node.server.receiver == "streaming"
+
+
+def _unless_ended(members: Members, name: str) -> NodeStatus:
     node = members.observe().node(name)
     if node.service.state is State.STOPPED:
         raise HaopError(f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}; then repeat it")
-    return isinstance(node, Reachable) and node.server.receiver == "streaming"
+    return node
