@@ -5,11 +5,14 @@ waits for what it needs, and does not refuse. If pg_basebackup fails, Patroni's 
 """
 
 import argparse
+import json
 import os
+import re
 import shutil
 import subprocess
 import time
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from haop.agent import diverged_wal, etcd, keeper, last_primary, start
 
@@ -18,15 +21,31 @@ _RETRY_SECONDS = 5.0
 
 def account_for_old_data(config: etcd.Document, conninfo: str) -> None:
     """Keep the WAL that only this node has, or report that it is gone."""
-    has_wal = diverged_wal.written_segments(Path(config["postgresql"]["data_dir"], "pg_wal"))
+    keys, node = etcd.Keys.of_patroni(config), config["name"]
+    is_readable = True
     while True:
         try:
+            has_wal = is_readable and diverged_wal.written_segments(Path(config["postgresql"]["data_dir"], "pg_wal"))
             (keep_wal if has_wal else last_primary.report_missing_data)(config, conninfo)
             break
         except subprocess.CalledProcessError:
-            keeper.log(f"the clone waits for the primary; if that was replaced: haop rebuild {config['name']}")
+            keeper.log("the clone waits for a primary")
             time.sleep(_RETRY_SECONDS)
+            conninfo = _to_leader(keys, conninfo)
+        except OSError as error:  # a bad disk is a usual reason for a clone
+            if not is_readable:
+                raise
+            keeper.log(f"the WAL of {node} cannot be kept: {error}")
+            is_readable = False
     last_primary.unmark(config)
+
+
+def _to_leader(keys: etcd.Keys, conninfo: str) -> str:
+    """The same connection string for the present leader: there may have been a failover."""
+    state = keeper.read(keys, "leader", "members/")
+    address = urlsplit(json.loads(state.get(f"members/{state.get('leader')}", "{}")).get("conn_url", ""))
+    others = re.sub(r"\b(host|port)=\S+", "", conninfo).strip()
+    return f"{others} host={address.hostname} port={address.port}" if address.hostname else conninfo
 
 
 def keep_wal(config: etcd.Document, conninfo: str) -> None:
@@ -37,7 +56,12 @@ def keep_wal(config: etcd.Document, conninfo: str) -> None:
         keeper.keep(config, wal, os.link)
     except OSError:  # the disk may be too full even for a folder
         shutil.rmtree(Path(config["postgresql"]["data_dir"], "base"), ignore_errors=True)
-        keeper.keep(config, wal, os.link)
+        try:
+            keeper.keep(config, wal, os.link)
+        except OSError as error:
+            keeper.log(f"the WAL of {config['name']} cannot be kept: {error}")
+            if loss := keeper.acknowledged_loss(config, wal, kept=None):
+                keeper.report(etcd.Keys.of_patroni(config), loss)
 
 
 def remove(data: Path) -> None:

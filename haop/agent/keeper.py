@@ -48,16 +48,22 @@ def keep(config: etcd.Document, wal: Diverged, store: Callable[[Path, Path], obj
     home = Path(f"{config['postgresql']['data_dir']}.discarded")
     extent = f"{wal.timeline}-{lsn_of(wal.begin)}-{lsn_of(wal.end)}".replace("/", "_")
     folder = next(home.glob(f"{extent}-*"), home / f"{extent}-{now:%Y%m%dT%H%M%SZ}")
-    loss = None
-    if wal.may_have_commits and not commits_waited(read(keys, *SYNC_KEYS), wal.timeline):
-        why = f"Patroni promoted a standby without them, and {node} has discarded them to follow it"
-        kept = f".haop/salvage/{node}-{folder.name} (haop salvage list fetches it)"
-        loss = loss_of(node, wal.timeline, wal.begin, wal.end, why, kept=kept)
+    kept = f".haop/salvage/{node}-{folder.name} of the first operator to run haop salvage list or haop up"
+    loss = acknowledged_loss(config, wal, kept=kept)
     if not folder.exists():
         _fill(folder, wal, store, loss)
     if loss:
         report(keys, loss)
     log(f"WAL that only {node} has, {lsn_of(wal.begin)} to {lsn_of(wal.end)}, is kept in {folder}")
+
+
+def acknowledged_loss(config: etcd.Document, wal: Diverged, *, kept: str | None) -> etcd.Document | None:
+    """The loss that discarding this WAL causes; None if it has no acknowledged commit."""
+    node = config["name"]
+    if not wal.may_have_commits or commits_waited(read(etcd.Keys.of_patroni(config), *SYNC_KEYS), wal.timeline):
+        return None
+    why = f"Patroni promoted a standby without them, and {node} has discarded them to follow it"
+    return loss_of(node, wal.timeline, wal.begin, wal.end, why, kept=kept)
 
 
 def commits_waited(state: Mapping[str, str], timeline: int) -> bool:

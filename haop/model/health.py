@@ -192,7 +192,7 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
         effect = "commits are blocked"
         # Patroni's strict mode waits for "*", which is any receiver of WAL.
         if spec.hosts and (others := ", ".join(sorted(primary.server.sync_standbys))):
-            effect = f"commits are blocked until {others} confirms them, and no failover would have them"
+            effect = f"only {others} confirms commits, which is not a node: a failover would lose them"
         hint = "start a standby: haop up"
         if spec.sync_strict:
             hint += "; to go on with one copy: remove sync_strict from haop.toml, then haop up"

@@ -1,6 +1,7 @@
 """Under Patroni the WAL that a node discards is kept, and its acknowledged commits are reported as lost."""
 
 import json
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
@@ -218,3 +219,15 @@ def test_with_sync_a_commit_that_was_waiting_raises_no_alarm(haop, shop):
         assert commit.exception()
     start(shop, old)
     assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
+
+
+def test_a_former_primary_that_is_removed_before_it_has_rejoined_may_have_lost_commits(haop, folder):
+    with support.running(support.make_project(folder / "other", runtime="hosts", nodes=3)) as cluster:
+        old = support.primary_of(cluster)
+        until(lambda: f"losses/primary/{old}" in survey.read(cluster.engine).keys, "its callback")
+        fail_over(cluster, old)
+        config = cluster.project.root / "haop.toml"
+        config.write_text(re.sub(rf'\[\[nodes]]\nname = "{old}".*\n(\w.*\n)+', "", config.read_text()))
+        assert command(haop, cluster, "up", "--prune", "--yes").code == 3
+        (message,) = lost(Cluster.of(load(cluster.project.root)))
+        assert f"may be lost: the commits in the WAL of {old}" in message

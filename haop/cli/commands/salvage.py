@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.help import HabitGroup
+from haop.errors import HaopError
 from haop.cli.options import JsonOption, YesOption, confirm, load_project, open_cluster
 
 if TYPE_CHECKING:
@@ -42,8 +43,11 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
     from haop.operations import salvage
 
     project = load_project(ctx)
-    if project.spec.hosts and (fetched := Cluster.of(project).engine.save_discarded_wal()):  # no guard does it there
-        console.ERR.print(fetched, soft_wrap=True)
+    try:
+        if project.spec.hosts and (fetched := Cluster.of(project).engine.save_discarded_wal()):  # no guard does it
+            console.ERR.print(fetched, soft_wrap=True)
+    except HaopError as error:
+        console.warn(f"WAL on the hosts is not listed: {error.message}", error.hint)
     kept, total = salvage.list_folders(project), salvage.size(project)
     if as_json:
         console.print_json(

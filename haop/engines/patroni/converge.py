@@ -70,6 +70,7 @@ class Converging:
         )
         with reported_loss.once(nodes, accept_loss=self._accept_loss):
             leader_election.run()
+        reported_loss.report_removed_primaries(nodes)
         upgrade.end(nodes)
         shutdown.allow_promotion(nodes)
         with self._progress.step("set up roles, settings and the database"):

@@ -13,6 +13,7 @@ from typing import Any
 
 from haop.engines.base import EventCallback, Switch
 from haop.engines.patroni import dynamic_configuration, etcd_members, shutdown, survey
+from haop.engines.patroni import reported_loss
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import await_primary
 from haop.engines.patroni.survey import EtcdKeys
@@ -72,6 +73,7 @@ class HostChanges:
                 outcome.detail = str(switch)
                 nodes.request(switch.new, "/switchover", {"leader": switch.old, "candidate": switch.new})
                 await_primary(nodes, switch.new)
+                reported_loss.forget_primary(nodes, switch.old)
         for name in self._moved_nodes:
             with progress.step(f"stop {name} at its former address"):
                 shutdown.stop_node(nodes, name)

@@ -7,6 +7,7 @@ from typing import Any
 
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Switch
 from haop.engines.nodes import choose
+from haop.engines.patroni import reported_loss
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary
 from haop.model.service import State
@@ -45,6 +46,7 @@ class Switchover:
                 nodes.request(plan.old, "/switchover", {"leader": plan.old, "candidate": plan.new})
                 await_primary(nodes, plan.new)
                 note("promoted", plan.new)
+                reported_loss.forget_primary(nodes, plan.old)
             with progress.step(f"{plan.old} follows {plan.new}"):
                 return nodes.await_streaming(following, REJOIN_SECONDS, hurry=True).held_standbys
 
