@@ -17,7 +17,7 @@ In the Patroni image (compose/patroni/Dockerfile):
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
 The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
-programs import no other part of haop; and haop imports only `votes`, and `slots`, which the guard runs, too.
+programs import no other part of haop; and haop imports only `votes`, `keeper`, and `slots`, which the guard runs, too.
 
 Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:
 the paths of the launchers in /opt/haop, and the keys of watch.json and of `fault.Fault`.

@@ -102,7 +102,7 @@ is_abandoned() {  # timeline, the LSN of its start, its segments
 
 # A standby aims for the newest timeline with a history file. It does not start if that is a placeholder, and never
 # streams if the primary does not know it. A failed promotion leaves such files, and a copy of the last segment, by whose
-# name haop and the other nodes would take this node for promoted. That copy has no WAL of its own: PostgreSQL writes
+# name the other nodes, and haop, would take this node for promoted. That copy has no WAL of its own: PostgreSQL writes
 # the history file before the first record.
 remove_unused_timelines() {
     for later in $(find "$PGDATA/pg_wal/" -maxdepth 1 |

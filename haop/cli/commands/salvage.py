@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.help import HabitGroup
-from haop.errors import HaopError
 from haop.cli.options import JsonOption, YesOption, confirm, load_project, open_cluster
+from haop.errors import HaopError
 
 if TYPE_CHECKING:
     from haop.operations.salvage import DiscardedWal

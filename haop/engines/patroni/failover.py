@@ -94,7 +94,9 @@ class Failover:
     def _require_allowed(self, name: str, verdict: Verdict, *, is_stopped: bool, has_majority: bool) -> None:
         start = f"start {verdict.ahead}: haop up"
         if not verdict.allowed:
-            instead = f"haop failover{'' if is_stopped else f' --to {verdict.ahead}'} --accept-loss"
+            instead = (
+                "haop failover --accept-loss" if is_stopped else f"haop failover --to {verdict.ahead} --accept-loss"
+            )
             raise Refused(str(verdict.risk), hint=start if is_stopped and has_majority else instead)
         if not self._accept_loss:
             first = start if is_stopped else "see why it does not: haop status, then haop logs"

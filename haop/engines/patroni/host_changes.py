@@ -12,8 +12,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.engines.base import EventCallback, Switch
-from haop.engines.patroni import dynamic_configuration, etcd_members, shutdown, survey
-from haop.engines.patroni import reported_loss
+from haop.engines.patroni import dynamic_configuration, etcd_members, reported_loss, shutdown, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import await_primary
 from haop.engines.patroni.survey import EtcdKeys

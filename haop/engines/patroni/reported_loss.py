@@ -4,10 +4,10 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from haop.engines.patroni import survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError
 from haop.etcd import client
-from haop.engines.patroni import survey
 from haop.project import losses, shared_losses
 
 _MARKS = "losses/primary/"

@@ -1,9 +1,9 @@
 """Rejoin and rebuild through Patroni. Each waits for the effect, not for Patroni's reply."""
 
 import json
-from pathlib import PurePosixPath
 from datetime import datetime
 from functools import cached_property
+from pathlib import PurePosixPath
 
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Rejoining
 from haop.engines.patroni.control import PatroniNodes
