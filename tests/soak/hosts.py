@@ -53,8 +53,6 @@ class _Hosts(Stage):
             Kind.KILL: self._kill,
             Kind.LOSE_DISK: self._lose_disk,
             Kind.POWER_CUT: self._power_cut,
-            Kind.LAG: lambda node: self._deaf(node, [self._primary], "tcp sport 5432"),
-            Kind.CUT: self._partition,
             Kind.PARTITION: self._partition,
             Kind.HOST_OFF: self._host_off,
             Kind.HOST_LOST: self._host_lost,
@@ -97,6 +95,10 @@ class _Hosts(Stage):
         with self._power[node]:
             if not self._site.machine(node).is_on:
                 self._site.machine(node).start()
+
+    def _lag(self, node: str) -> End:
+        """Only the primary's WAL is dropped: the host's etcd member still votes."""
+        return self._deaf(node, [self._primary], "tcp sport 5432")
 
     def _partition(self, node: str) -> End:
         return self._deaf(node, [name for name in self.names if name != node])

@@ -72,8 +72,6 @@ class _Machine(Stage):
             Kind.KILL: kill,
             Kind.LOSE_DISK: lambda node: self._lose_data(node, partial(kill, node)),
             Kind.POWER_CUT: self._power_cut,
-            Kind.LAG: self._lag,
-            Kind.CUT: self._cut,
             Kind.PARTITION: self._partition,
             Kind.STOP: self._stop,
             Kind.FREEZE: self._freeze,
@@ -107,15 +105,8 @@ class _Machine(Stage):
         self.spawn("up", "--yes")
 
     def _lag(self, node: str) -> End:
-        """Freeze the standby's WAL sender. A frozen receiver would still get the WAL, from the kernel's buffer."""
+        """Freeze the standby's WAL sender, which keeps its slot. The kernel would hold WAL for a frozen receiver."""
         return damage.stop_senders(self.cluster, self._primary, node)
-
-    def _cut(self, node: str) -> End:
-        """The frozen sender keeps the slot, so the next receiver is refused."""
-        end = self._lag(node)
-        with suppress(HaopError, psycopg.Error):
-            support.sql(self.cluster, node, "SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver")
-        return end
 
     def _partition(self, node: str) -> End:
         self.cluster.runtime.cut(node)

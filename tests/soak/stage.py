@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +18,7 @@ import psycopg
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.postgres.connection import Login, connected
+from tests import support
 from tests.soak import steps
 from tests.soak.histories import Event, History, Kind, Role, Step, Until
 from tests.soak.steps import Disk
@@ -32,7 +34,7 @@ End = Callable[[], object]
 Fault = Callable[[str], End | None]  # takes a node; a fault that lasts returns what ends it
 
 
-class Stage:
+class Stage(ABC):
     """A cluster that is up, and the faults injected into it."""
 
     # In seconds: how long a step is awaited, and how long a fault lasts at most.
@@ -160,9 +162,21 @@ class Stage:
 
     def _faults(self) -> dict[Kind, Fault]:
         return {
+            Kind.LAG: self._lag,
+            Kind.CUT: self._cut,
             Kind.SWITCHOVER: lambda _: self.spawn("switchover", "--yes"),
             Kind.RESTART: lambda node: self.spawn("restart", node, "--yes"),
         }
+
+    @abstractmethod
+    def _lag(self, node: str) -> End:
+        """Keep the primary's WAL from a standby, also on a new connection."""
+
+    def _cut(self, node: str) -> End:
+        end = self._lag(node)
+        with suppress(HaopError, psycopg.Error):
+            support.sql(self.cluster, node, "SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver")
+        return end
 
     def _read_disks(self) -> dict[str, Disk]:
         return {name: steps.read(data) for name, data in self._data.items()}
