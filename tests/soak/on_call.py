@@ -42,6 +42,9 @@ class Operator:
         last = None
         while time.monotonic() - begun < _LONGEST_SECONDS:
             stage.look()
+            if stage.is_busy and time.monotonic() - begun > stage.fault_seconds:  # it may wait for minutes, in vain
+                stage.interrupt_commands()
+                self.commands.append("Ctrl-C")
             code, findings = self._status()
             state = frozenset((finding["code"], finding.get("node")) for finding in findings)
             # A state that was there before does not restart the wait: the guard may repeat a repair for ever.

@@ -3,6 +3,7 @@
 import json
 import random
 import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -115,6 +116,14 @@ class Stage(ABC):
     def is_busy(self) -> bool:
         """Whether a command that an event has started is still running."""
         return any(command.poll() is None for command in self._running)
+
+    def interrupt_commands(self) -> None:
+        """Press Ctrl-C in each of those commands, and wait until it has ended."""
+        for command in self._running:
+            command.send_signal(signal.SIGINT)
+            with suppress(subprocess.TimeoutExpired):
+                command.wait(self.fault_seconds)
+        self._kill_commands()
 
     def spawn(self, *arguments: str) -> None:
         """Start a haop command in the background."""
