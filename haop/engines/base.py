@@ -352,6 +352,7 @@ class Promotion:
     reinstated: bool = False  # a former primary; unless `confirmed`, without the writes of later primaries
     without: tuple[str, ...] = ()  # abandoned hosts; they must not start again with their data
     confirmed: bool = False  # that node has every acknowledged commit
+    risk: str | None = None  # why it may lack some; in a plan only with `--accept-loss`, and before the salvage
     candidates: Mapping[str, str] = field(default_factory=dict)  # what each node has; read only if writes may be lost
 
     def __str__(self) -> str:
@@ -379,7 +380,7 @@ class Promotion:
         if self.confirmed and (complete := next((each for each in self.salvaged if each.complete), None)):
             return f"nothing; {self.node} has all WAL of {complete.node}"
         if self.confirmed:
-            return f"nothing; {self.node} has every commit that a standby confirmed"
+            return f"nothing; {self.node} has every acknowledged commit"
         if gap := next((each for each in self.salvaged if each.missing_bytes), None):
             return f"the commits in {size(gap.missing_bytes or 0)} of WAL, {gap.reached} to {gap.end}"
         troubles = (each.trouble for each in self.salvaged if each.trouble)
@@ -390,8 +391,9 @@ class Promotion:
     def salvage_summaries(self) -> tuple[str, ...]:
         """The summaries of the salvages; only of the complete ones, if there are any."""
         complete = tuple(each.summary for each in self.salvaged if each.complete)
-        safe = "; no acknowledged write is among it" if self.confirmed else ""
-        return complete or tuple(each.summary + safe for each in self.salvaged)
+        if self.confirmed and self.salvaged and not complete:
+            return (f"nothing is lost: {self.node} has every commit that a standby confirmed",)
+        return complete or tuple(each.summary for each in self.salvaged)
 
     @property
     def salvaged_bytes(self) -> int:

@@ -118,6 +118,8 @@ def decide(view: View, now: float) -> Decision | None:
 def primary_of(view: View) -> Node | None:
     """The unfenced node that last answered as primary; if there are two, the one on the higher timeline."""
     known = [node for node in view.nodes.values() if node.role is Role.PRIMARY and not node.fenced]
+    if possible := _possible_primaries(view):  # a node that has lost its data gives way to one that has taken over
+        known = [node for node in known if node.name in possible or not node.down]
     # The timeline only selects the node to watch; the engine promotes nothing while another primary answers.
     return max(known, key=lambda node: (node.timeline, node.answered), default=None)
 
@@ -187,11 +189,7 @@ def _replace_primary(view: View, primary: Node, why: str, now: float) -> Decisio
 def _without_primary(view: View, now: float) -> Decision | None:
     """Decide when no unfenced node has answered as primary since this guard started."""
     inspections = [node.inspection for node in view.nodes.values() if node.inspection]
-    possible_primaries = [
-        inspection.node
-        for inspection in inspections
-        if inspection.has_primary_data and not inspection.fenced and not inspection.rejoining
-    ]
+    possible_primaries = _possible_primaries(view)
     if len(inspections) < len(view.nodes) or len(possible_primaries) > 1:
         return None  # some nodes are not inspected yet, or several have primary data and the newest is unknown
     if possible_primaries:
@@ -199,6 +197,11 @@ def _without_primary(view: View, now: float) -> Decision | None:
     return _complete_failover(
         view, [view.nodes[inspection.node] for inspection in inspections if inspection.fenced], now
     )
+
+
+def _possible_primaries(view: View) -> list[str]:
+    inspections = (node.inspection for node in view.nodes.values() if node.inspection)
+    return [each.node for each in inspections if each.has_primary_data and not each.fenced and not each.rejoining]
 
 
 def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision | None:

@@ -43,6 +43,7 @@ def test_up_accept_loss_starts_without_last_primary_and_keeps_new_writes(site):
     site.ok("down")
     site.machine(primary).power_off()
     assert site.haop("up", "--accept-loss").returncode == 3
+    assert f"in the WAL of {primary}" in site.ok("acknowledge")
     site.sql("CREATE TABLE afterwards AS SELECT 1 AS n")
     site.machine(primary).start()
     site.ok("down")
@@ -114,6 +115,7 @@ def test_last_host_starts_alone_after_failover_accept_loss(site):
         site.hosts[name].power_off()
     assert "haop failover --accept-loss" in site.refused("up", "--accept-loss")
     assert failover.execute(site.cluster, None, ignore_event, accept_loss=True, without=lost).node == "db3"
+    assert "acknowledged the loss" in site.ok("acknowledge")
     assert site.sql("SELECT count(*) FROM ballast") == [(50000,)]
     for name in lost:
         site.hosts[name].lose_data()

@@ -317,6 +317,7 @@ def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(
     assert (refused.code, "a person's answer" in refused.err) == (2, True), refused.err
     names = [machine.name for machine in lost]
     assert failover.execute(cluster, None, ignore_event, accept_loss=True, without=names).node == left
+    assert "acknowledged the loss" in haop("-C", str(cluster.project.root), "acknowledge").out
     assert support.sql(cluster, left, "SELECT n FROM last_words", database="shop") == [(1,)]
     for machine in lost:
         machine.lose_data()

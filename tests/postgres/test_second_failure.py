@@ -57,7 +57,7 @@ def test_neither_a_marker_nor_a_name_promotes_a_standby_that_may_lack_writes(sho
     assert "haop failover" in run("up").err
     wait_until(lambda: failover_plan(run) == "db2", deadline=60, waiting_for="db2 to replay its WAL")
     assert run("failover", "--to", "db3", "--accept-loss", "--yes").code == 2, "db2 has more, and could be promoted"
-    run("failover", "--yes")
+    assert run("failover", "--yes").code == 0
     assert support.sql(shop, "db2", f"{ROWS} HAVING NOT pg_is_in_recovery()") == [(100,)]
     assert run("up").code == 0
 
@@ -132,7 +132,7 @@ def test_up_does_not_start_an_earlier_primary_that_has_lost_its_marker(shop, run
     shop.runtime.data.reinstate("db1")
     refused = run("up")
     assert (refused.code, "haop failover --to db1 --accept-loss" in refused.err) == (4, True)
-    assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 0
+    assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 3
     assert "commits-lost" in run("status", "--json").out
 
 
@@ -150,7 +150,7 @@ def test_a_timeline_that_was_given_up_does_not_win_the_next_failover(shop, run):
     failover.execute(shop, "db2", lambda *_: None)
     shop.runtime.stop("db3")
     lose_disk(shop, "db2")
-    assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 0
+    assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 3
     run("up")
     support.sql(shop, "db1", "INSERT INTO paid SELECT generate_series(1, 100)")
     assert "haop rebuild db3" in run("status").out

@@ -123,14 +123,14 @@ def failover(
 
     \b
     Exit codes: 0 promoted; 1 fenced, but no standby promoted; 2 refused: a primary answers, or writes may be lost;
-    3 promoted, but WAL is missing (its range is shown); 4 no standby answers.
+    3 promoted, but acknowledged writes may be lost; 4 no standby answers.
 
     \b
     Examples:
       haop failover --dry-run
       haop failover db2 --yes
     """
-    from haop.cli.output.console import ERR, OUT, print_json
+    from haop.cli.output.console import ERR, OUT, print_json, warn
     from haop.operations import failover as operation
 
     to = _standby(node, to)
@@ -140,6 +140,8 @@ def failover(
     summary = _summary(plan)
     if plan.candidates:
         ERR.print(*(f"{node}: {has}" for node, has in plan.candidates.items()), sep="\n", soft_wrap=True)
+    if plan.risk:
+        warn(plan.risk, None)
     if not dry_run:
         _confirm_failover(plan, f"{summary[0].upper()}{summary[1:]}?", assume=yes)
         if not yes:
@@ -153,13 +155,14 @@ def failover(
                 "new_primary": plan.node,
                 "fence": plan.fence,
                 "old_primary": plan.fence[0] if len(plan.fence) == 1 else None,
+                "risk": plan.risk,
                 "salvaged": [_salvage_document(each) for each in plan.salvaged],
             }
         )
     else:
         for line in [f"plan: {summary}"] if dry_run else [f"{plan.node} is primary", *_next_steps(plan)]:
             OUT.print(line, soft_wrap=True)
-    if not plan.complete:
+    if not (dry_run or plan.confirmed):
         raise typer.Exit(3)
 
 
@@ -300,7 +303,8 @@ def _next_steps(plan: "Promotion") -> list[str]:
     """The result of the salvage, and the command that makes each fenced node a standby."""
     damaged = {each.node for each in plan.salvaged if each.damaged}
     commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
-    return [*plan.salvage_summaries] + [
+    lost = [] if plan.confirmed else [f"lost: {plan.loss}; see haop status"]
+    return [*plan.salvage_summaries, *lost] + [
         f"make {node} a standby: haop {command} {node}" for node, command in commands.items()
     ]
 

@@ -15,6 +15,8 @@ from haop.system.waiting import wait_until
 
 _LOOPS_SECONDS = 15.0  # two HA loops, plus a margin
 
+_CONFIG_SECONDS = 60.0
+
 
 def read(nodes: PatroniNodes) -> dict[str, Any] | None:
     """The whole configuration; None before the first start.
@@ -54,7 +56,14 @@ def is_paused(nodes: PatroniNodes) -> bool:
 
 def converge(nodes: PatroniNodes, primary: str) -> None:
     """Apply haop.toml to the configuration, and wait until every reachable Patroni has written the settings."""
-    wanted, current = dynamic(nodes.spec), nodes.call_api(primary, "/config").body
+    wanted = dynamic(nodes.spec)
+    current = wait_until(  # after etcd has lost its data, the leader writes the configuration again
+        lambda: answer.body if (answer := nodes.call_api(primary, "/config")).accepted else None,
+        deadline=_CONFIG_SECONDS,
+        pause=0.2,
+        waiting_for=f"Patroni of {primary} to show its configuration",
+        hint=f"haop logs --node {primary}; then haop up",
+    )
     if changed := [key for key, value in wanted.items() if current.get(key) != value]:
         document = {key: wanted[key] for key in changed}
         if wanted["synchronous_mode"] and not current.get("synchronous_mode"):

@@ -73,7 +73,7 @@ class Failover:
         }
         candidates = {node.name: found[node.name] for node in status.nodes}
         return (
-            Promotion(name, (), without=lost, confirmed=verdict.risk is None, candidates=candidates),
+            Promotion(name, (), without=lost, confirmed=verdict.risk is None, risk=verdict.risk, candidates=candidates),
             copies[name].history,
             verdict,
         )

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import PurePosixPath
 
 from haop.engines.streaming import salvage, unconfirmed_standbys
 from haop.engines.streaming.following import name_at
@@ -14,6 +15,7 @@ from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promo
 from haop.model.server import Role
 from haop.model.status import ClusterStatus, Unreachable
 
+_RESTORE = "restore a backup: haop down --volumes, then haop up --from-backup"
 _ALL_WAL = Lsn(2**64 - 1)  # a primary's own disk has all WAL of its timeline
 
 
@@ -102,7 +104,11 @@ def describe(members: Members, status: ClusterStatus) -> dict[str, str]:
             found[node.name] = f"the data of a primary on timeline {timeline}" if timeline else "unusable data"
         elif node.name not in found:
             found[node.name] = "a standby that does not answer" if members.role_on_disk(node.name) else "no data"
-    return {node.name: found[node.name] for node in status.nodes}
+    latest = max(
+        (copy.history for copy in {**former, **standby_copies(status)}.values()), key=lambda each: each.timeline
+    )
+    archive = {"backups": f"WAL of timeline {members.promotions.timeline}"} if is_archive_ahead(members, latest) else {}
+    return {**{node.name: found[node.name] for node in status.nodes}, **archive}
 
 
 def hint(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -> str:
@@ -124,7 +130,18 @@ def hint(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -
         if of_former_primary(members, status, each, Accept.NOTHING).allowed:
             again = f"haop failover --to {each}" if status.node(each).service.fenced else "haop up"
             return f"make {each} primary again: {again}; if it does not start, {accept}"
+    if name in former_primaries(members, status) and is_archive_ahead(members, history_on_disk(members, name)):
+        return f"the backups have later commits than {name}, so {_RESTORE}; or {accept}"
     return f"bring back the disk of {' or '.join(verdict.unknown) or 'the last primary'}, then haop up; or {accept}"
+
+
+def is_archive_ahead(members: Members, history: History) -> bool:
+    """Whether the archive has WAL of the last promotion, which that history does not have."""
+    last = members.promotions.timeline
+    with suppress(HaopError, OSError):
+        if members.archive and history.timeline < last:
+            return members.archive.has_file("", PurePosixPath(f"{last:08X}.history"))
+    return False
 
 
 def _has_standby_data(members: Members, name: str) -> bool:
@@ -146,5 +163,6 @@ def hint_without_primary(members: Members, status: ClusterStatus) -> str:
             )
         return hint(members, status, name, verdict)
     if standbys := [node.name for node in status.nodes if _has_standby_data(members, node.name)]:
-        return f"start {' or '.join(standbys)}: haop up; if that fails, see why: haop logs --node {standbys[0]}"
-    return "no node has data; restore a backup: haop up --from-backup"
+        start = f"start {' or '.join(standbys)}: haop up; if that fails, see why: haop logs --node {standbys[0]}"
+        return f"{start}; if no node can start, {_RESTORE}"
+    return f"no node has data; {_RESTORE}"

@@ -325,7 +325,9 @@ def _survey(members: Members) -> Plan:
             recovery.require_last_if_primary(members, plan.primary)
     except NoPrimary as error:
         _start_standbys(members)
-        raise NoPrimary(error.message, hint=candidates.hint_without_primary(members, members.observe())) from None
+        status = members.observe()
+        running = f"; running standbys: {', '.join(node.name for node in status.standbys)}" if status.standbys else ""
+        raise NoPrimary(error.message + running, hint=candidates.hint_without_primary(members, status)) from None
     return plan
 
 

@@ -72,7 +72,7 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
         raise Refused(str(verdict.risk), hint=candidates.hint(members, status, chosen, verdict))
     sooner = ready_sooner(status, chosen) if policy.salvage and to is None else None
     found = candidates.describe(members, status) if policy.accept is Accept.LOSS else {}
-    return Promotion(chosen, fence, ready_sooner=sooner, candidates=found)
+    return Promotion(chosen, fence, ready_sooner=sooner, risk=verdict.risk if found else None, candidates=found)
 
 
 def _can_be_reinstated(members: Members, status: ClusterStatus, name: str, policy: PromotionPolicy) -> bool:
@@ -95,7 +95,7 @@ def _plan_reinstatement(
         error = Refused if status.standbys else NoPrimary
         raise error(str(verdict.risk), hint=candidates.hint(members, status, name, verdict))
     found = candidates.describe(members, status)
-    return Promotion(name, fence, reinstated=True, confirmed=verdict.risk is None, candidates=found)
+    return Promotion(name, fence, reinstated=True, confirmed=verdict.risk is None, risk=verdict.risk, candidates=found)
 
 
 def _has_source(members: Members, status: ClusterStatus, roles: Mapping[str, Role | None]) -> bool:
@@ -176,9 +176,9 @@ class Failover:
         own = candidates.history_on_disk(members, name)
         later = " or ".join(sorted(members.promotions.last_primaries - {name} or planned.fence)) or "another node"
         why = f"{name} was made primary again without them"
-        losses.add(
-            members.project, losses.Loss(node=later, timeline=members.promotions.timeline, begin=0, end=None, why=why)
-        )
+        kept = "the folder abandoned of the backups" if candidates.is_archive_ahead(members, own) else None
+        timeline = members.promotions.timeline
+        losses.add(members.project, losses.Loss(node=later, timeline=timeline, begin=0, end=None, why=why, kept=kept))
         unconfirmed_standbys.forget(members.project)  # it describes the commits of another primary
         for node in status.nodes:
             if members.role_on_disk(node.name) and own.is_behind(candidates.history_on_disk(members, node.name)):
@@ -264,10 +264,10 @@ class Failover:
             at = replication.standby_position(standby)
             own = History(at.timeline, max([at.received, *(each.reached for each in salvaged)]), at.forks)
             verdict = self._require_all_writes(status, done, own)
-            done = replace(done, confirmed=verdict.risk is None)
-            if not done.complete:
+            loss = self._loss(standby, status, done, own, verdict) if verdict.risk else None
+            done = replace(done, confirmed=loss is None, risk=verdict.risk if loss else None)
+            if loss:
                 self._record_loss(done)
-            if verdict.risk and (loss := self._loss(standby, status, done, own, verdict)):
                 losses.add(self._members.project, loss)
             self._members.promote(standby, status, planned.node, self._note)
         except BaseException:
@@ -336,7 +336,11 @@ class Failover:
         """Audit the loss before the promotion, in case haop is killed. A full disk does not prevent the promotion."""
         with suppress(OSError):
             record(
-                self._members.project, "promotion", "; ".join(done.salvage_summaries), outcome="begun", node=done.node
+                self._members.project,
+                "promotion",
+                "; ".join(done.salvage_summaries) or str(done.risk),
+                outcome="begun",
+                node=done.node,
             )
 
     def _mark_damaged(self, name: str) -> None:
@@ -394,7 +398,8 @@ def candidate(status: ClusterStatus, to: str | None) -> str:
     for name in most_advanced(standby_copies(status)):
         if to in {None, name}:
             return name
-    raise Refused(f"{to} is not a standby that answers" if to else "no standby answers", hint="see why: haop status")
+    hint = "start it: haop up; or leave the choice to haop: haop failover" if to else "haop up"
+    raise Refused(f"{to} is not a standby that answers" if to else "no standby answers", hint=hint)
 
 
 def ready_sooner(status: ClusterStatus, most_advanced: str) -> str | None:

@@ -213,6 +213,9 @@ class Machine:
         """Only history files are asked for."""
         return self.nodes[name].timeline >= int(path.stem, 16)
 
+    def read(self, name, path) -> None:
+        """The control file shows no promotion by hand."""
+
     def is_readable(self, name) -> bool:
         node = self.nodes[name]
         return bool(node.data) and not node.unreadable and node.marker != "rewinding"

@@ -140,8 +140,8 @@ def restart(world: World, node: Server) -> None:
 
 
 def _restarted(world: World, node: Server, before: str | None, begun: float) -> None:
-    """The command waits until the node answers; if the server hangs, it times out."""
-    if node.runs and not node.serves and not (node.hung and world.now - begun > 5.0):
+    """The command waits until the node answers; or times out."""
+    if node.runs and not node.serves and world.now - begun <= (5.0 if node.hung else 30.0):
         world.pending.append((world.now + STEP, partial(_restarted, world, node, before, begun)))
     else:
         world.maintenance = before
@@ -243,8 +243,10 @@ def recover(world: World) -> None:
     if world.guard is None or world.guard_dies_next:
         world.guard = Guard(world)
     if not wait_for(world, world.healthy) and world.destroyed:
-        if not any(node.data and not node.needs_rebuild for node in world.nodes.values()):
-            return
+        if not any(
+            node.data and not node.needs_rebuild and node.process != "inconsistent" for node in world.nodes.values()
+        ):
+            return  # only a backup helps
         _follow_hints(world)
         wait_for(world, world.healthy)
     assert world.healthy(), world.describe()

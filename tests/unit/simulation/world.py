@@ -223,7 +223,9 @@ class World:
     def promote(self, chosen: Server, timeline: int) -> None:
         for node in self.nodes.values():
             if node is not chosen:
-                unfenced = node.data == PRIMARY and (not node.fenced or node.manual_start_at is not None)
+                # haop checks the fences a last time some steps before; the guard kills what starts after that.
+                by_hand = node.manual_start_at is not None and self.now - node.manual_start_at > 3 * STEP
+                unfenced = node.data == PRIMARY and (not node.fenced or by_hand)
                 assert not unfenced, f"{chosen.name} is promoted while {node.name} is not fenced"
                 assert node.timeline < timeline, "two timelines of one number"
         self.becomes_primary(chosen)
