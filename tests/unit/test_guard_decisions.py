@@ -1,7 +1,7 @@
 """The guard's decisions: a situation, the observations until then, the time, and the decision with its reason.
 
 Times are seconds. HEALTHY: at 100.0 db1 is primary and db2 streams from it. The rows are examples;
-test_guard_simulation.py searches for situations that lead to two primaries or to lost writes. The last two tests
+The folder simulation searches for situations that lead to two primaries or to lost writes. The last two tests
 cover cases that the simulation does not model.
 """
 

@@ -1,4 +1,4 @@
-"""Applies the promotion rule to a streaming cluster: gathers the record and each node's WAL, and words the way out."""
+"""Applies the promotion rule to a streaming cluster: gathers the record and each node's WAL."""
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -15,7 +15,6 @@ from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promo
 from haop.model.server import Role
 from haop.model.status import ClusterStatus, Unreachable
 
-_RESTORE = "restore a backup: haop down --volumes, then haop up --from-backup"
 _ALL_WAL = Lsn(2**64 - 1)  # a primary's own disk has all WAL of its timeline
 
 
@@ -65,7 +64,7 @@ def of_former_primary(members: Members, status: ClusterStatus, name: str, accept
 def last_primaries(members: Members, status: ClusterStatus, read: Collection[str] = ()) -> frozenset[str]:
     """The recorded last primaries, without a standby whose promotion has failed. `read` nodes need no second look."""
     recorded = members.promotions.last_primaries - {node.name for node in status.standbys}
-    return frozenset(name for name in recorded if name in read or not _has_standby_data(members, name))
+    return frozenset(name for name in recorded if name in read or not has_standby_data(members, name))
 
 
 def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]:
@@ -111,30 +110,6 @@ def describe(members: Members, status: ClusterStatus) -> dict[str, str]:
     return {**{node.name: found[node.name] for node in status.nodes}, **archive}
 
 
-def hint(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -> str:
-    """The way out if a node may not become the primary. It names no loss of a more complete copy."""
-    if verdict.rival:
-        return (
-            f"choose: haop failover --to {name} --accept-loss, or haop failover --to {verdict.ahead} --accept-loss; "
-            "WAL that only the other has is kept when it rejoins"
-        )
-    if verdict.ahead:
-        is_fenced = status.node(verdict.ahead).service.fenced
-        is_standby = verdict.ahead in {node.name for node in status.standbys}
-        return f"haop failover --to {verdict.ahead}" if is_fenced or is_standby else f"start {verdict.ahead}: haop up"
-    accept = f"accept the loss: haop failover --to {name} --accept-loss"
-    if standbys := [each for each in verdict.unknown if _has_standby_data(members, each)]:
-        wait = f"wait until {' and '.join(standbys)} has started and replayed its WAL: haop up, then haop failover"
-        return f"{wait}; only if that is impossible, {accept}"
-    for each in (each for each in former_primaries(members, status) if each in verdict.unknown):
-        if of_former_primary(members, status, each, Accept.NOTHING).allowed:
-            again = f"haop failover --to {each}" if status.node(each).service.fenced else "haop up"
-            return f"make {each} primary again: {again}; if it does not start, {accept}"
-    if name in former_primaries(members, status) and is_archive_ahead(members, history_on_disk(members, name)):
-        return f"the backups have later commits than {name}, so {_RESTORE}; or {accept}"
-    return f"bring back the disk of {' or '.join(verdict.unknown) or 'the last primary'}, then haop up; or {accept}"
-
-
 def is_archive_ahead(members: Members, history: History) -> bool:
     """Whether the archive has WAL of the last promotion, which that history does not have."""
     last = members.promotions.timeline
@@ -144,25 +119,5 @@ def is_archive_ahead(members: Members, history: History) -> bool:
     return False
 
 
-def _has_standby_data(members: Members, name: str) -> bool:
+def has_standby_data(members: Members, name: str) -> bool:
     return name in {node.name for node in members.spec.nodes} and members.role_on_disk(name) is Role.STANDBY
-
-
-def hint_without_primary(members: Members, status: ClusterStatus) -> str:
-    """The way out if no node is the primary, or would start as the only one."""
-    former = former_primaries(members, status)
-    if status.standbys and not any(copy.eligible for copy in former.values()):
-        return "promote the most advanced standby: haop failover"
-    if name := next(iter(former), None):
-        verdict = of_former_primary(members, status, name, Accept.NOTHING)
-        if verdict.allowed:
-            return f"make {name} primary again: haop failover --to {name}"
-        if any(each in former for each in verdict.unknown) and not verdict.ahead:
-            return (
-                f"{name} has the latest timeline; to lose the others' writes: haop failover --to {name} --accept-loss"
-            )
-        return hint(members, status, name, verdict)
-    if standbys := [node.name for node in status.nodes if _has_standby_data(members, node.name)]:
-        start = f"start {' or '.join(standbys)}: haop up; if that fails, see why: haop logs --node {standbys[0]}"
-        return f"{start}; if no node can start, {_RESTORE}"
-    return f"no node has data; {_RESTORE}"

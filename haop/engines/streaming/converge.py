@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.nodes import have_started, verify_replay
-from haop.engines.streaming import candidates, recovery, restart, sync_standbys
+from haop.engines.streaming import hints, recovery, restart, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.rejoin import rejoin
@@ -327,7 +327,7 @@ def _survey(members: Members) -> Plan:
         _start_standbys(members)
         status = members.observe()
         running = f"; running standbys: {', '.join(node.name for node in status.standbys)}" if status.standbys else ""
-        raise NoPrimary(error.message + running, hint=candidates.hint_without_primary(members, status)) from None
+        raise NoPrimary(error.message + running, hint=hints.without_primary(members, status)) from None
     return plan
 
 

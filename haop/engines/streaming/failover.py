@@ -8,7 +8,7 @@ from functools import partial
 from typing import Self
 
 from haop.engines.base import ARCHIVED, EventCallback, Promotion, Salvage, ignore_event
-from haop.engines.streaming import candidates, promotions, recovery, unconfirmed_standbys
+from haop.engines.streaming import candidates, hints, promotions, recovery, unconfirmed_standbys
 from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.salvage import salvage_wal
@@ -62,14 +62,14 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
     if to and to not in standby_copies(status) and _can_be_reinstated(members, status, to, policy):
         return _plan_reinstatement(members, status, to, tuple(name for name in fence if name != to), policy)
     if not status.standbys:
-        hint = candidates.hint_without_primary(members, status)
+        hint = hints.without_primary(members, status)
         if any(role is Role.PRIMARY for role in roles.values()):
             hint = "start the nodes: haop up"
         raise NoPrimary("no standby answers: there is nothing to promote", hint=hint)
     chosen = candidate(status, to)
     verdict = candidates.of_standby(members, status, chosen, standby_copies(status), policy.accept, dead=fence)
     if not verdict.allowed and (verdict.ahead or not (policy.salvage and _has_source(members, status, roles))):
-        raise Refused(str(verdict.risk), hint=candidates.hint(members, status, chosen, verdict))
+        raise Refused(str(verdict.risk), hint=hints.after_refusal(members, status, chosen, verdict))
     sooner = ready_sooner(status, chosen) if policy.salvage and to is None else None
     found = candidates.describe(members, status) if policy.accept is Accept.LOSS else {}
     return Promotion(chosen, fence, ready_sooner=sooner, risk=verdict.risk if found else None, candidates=found)
@@ -93,7 +93,7 @@ def _plan_reinstatement(
     verdict = candidates.of_former_primary(members, status, name, accept)
     if not verdict.allowed:
         error = Refused if status.standbys else NoPrimary
-        raise error(str(verdict.risk), hint=candidates.hint(members, status, name, verdict))
+        raise error(str(verdict.risk), hint=hints.after_refusal(members, status, name, verdict))
     found = candidates.describe(members, status)
     return Promotion(name, fence, reinstated=True, confirmed=verdict.risk is None, risk=verdict.risk, candidates=found)
 
@@ -296,7 +296,7 @@ class Failover:
         verdict = candidates.of_standby(members, status, done.node, copies, self._policy.accept)
         if not verdict.allowed:
             reason = "; ".join([str(verdict.risk), *done.salvage_summaries])
-            hint = candidates.hint(members, members.observe(self._silent), done.node, verdict)
+            hint = hints.after_refusal(members, members.observe(self._silent), done.node, verdict)
             raise HaopError(f"primary fenced; no standby promoted: {reason}", hint=hint)
         return verdict
 

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from haop.engines.streaming import candidates, following
+from haop.engines.streaming import candidates, following, hints
 from haop.engines.streaming.members import Members
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.promotion import Accept
@@ -44,11 +44,11 @@ def require_last(members: Members, name: str | None = None) -> str:
     status = members.observe()
     former = candidates.former_primaries(members, status)
     if (name := name or next(iter(former), None)) is None or name not in former:
-        hint = candidates.hint_without_primary(members, status)
+        hint = hints.without_primary(members, status)
         raise MayLoseWrites("no stopped node has the data of a primary", hint=hint)
     verdict = candidates.of_former_primary(members, status, name, Accept.NOTHING)
     if not verdict.allowed:
-        hint = candidates.hint(members, status, name, verdict)
+        hint = hints.after_refusal(members, status, name, verdict)
         raise MayLoseWrites(f"cannot make {name} primary again: {verdict.risk}", hint=hint)
     return name
 

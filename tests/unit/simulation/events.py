@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import partial
 
 from haop.engines.base import ignore_event
-from haop.engines.streaming import candidates
+from haop.engines.streaming import hints
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import HaopError
 from haop.guard.observations import Miss
@@ -261,7 +261,7 @@ def wait_for(world: World, condition: Callable[[], bool], seconds: float = RECOV
 
 def _follow_hints(world: World) -> None:
     """Begin with the hint of `haop up`. The guard has long started what can be started."""
-    hint = candidates.hint_without_primary(world.engine, world.engine.status())
+    hint = hints.without_primary(world.engine, world.engine.status())
     for _ in range(3):
         *_, command = repair_hints.commands(hint, world.nodes)
         to = command[command.index("--to") + 1] if "--to" in command else None
