@@ -73,7 +73,7 @@ def test_standby_caught_up_with_the_archive_is_promoted(shared: Cluster, switche
     shared.runtime.kill(old)
     support.delete_data(shared, old)
     # Simulate a failover that was killed before the promotion, then repeat it.
-    unconfirmed_standbys.promoting(shared.project, standby, archived=True)
+    unconfirmed_standbys.promoting(shared.project, standby, [ARCHIVE])
     done = failover.execute(shared, None, lambda *_: None)
     assert done.complete
     assert support.sql(shared, standby, f"SELECT 1 FROM ledger WHERE id = {600 + switched}", database="shop")
