@@ -450,6 +450,7 @@ def test_manual_failover_and_rejoin(haop: Haop, shop: Cluster) -> None:
         "old_primary": "db1",
         "new_primary": "db2",
         "fence": ["db1"],
+        "risk": None,
         "salvaged": [],
     }
     assert "plan: fence db1, then promote db2" in haop("-C", "shop", "failover", "--dry-run").out
