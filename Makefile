@@ -27,11 +27,14 @@ test: $(STAMP) ## Those tests, and one on real servers for each promise of the R
 	$(PYTEST) --numprocesses 3 --tier quick --tier local
 
 # Both go on where they were interrupted; PIECE=tests/backup runs a part.
-matrix: $(STAMP) ## Every test, on each runtime and on the oldest and the newest PostgreSQL
-	$(PYTEST) --numprocesses 2 --resume matrix.jsonl $(PIECE)
+matrix: $(STAMP) ## Every test, on each runtime and version where the code differs; measures coverage
+	cp tests/tiers/a0_coverage.pth .venv/lib/python3*/site-packages/
+	HAOP_COVERAGE="$(CURDIR)" $(PYTEST) --numprocesses 4 --tier matrix --resume matrix.jsonl $(PIECE)
+	$(BIN)/coverage combine --quiet --append
+	$(BIN)/coverage report
 
-soak: $(STAMP) ## Repeated tests at full count, kills at random instants, the next HAOP_SOAK_HISTORIES=50 random histories on one machine and over hosts
-	HAOP_SOAK=1 $(PYTEST) --numprocesses 2 --resume soak-tests.jsonl --timeout 4000 -m "repeated or soak or soak_only" $(PIECE)
+soak: $(STAMP) ## What the matrix leaves out, repeated tests at full count, and the next HAOP_SOAK_HISTORIES=50 random histories
+	HAOP_SOAK=1 $(PYTEST) --numprocesses 2 --resume soak-tests.jsonl --timeout 4000 --tier soak $(PIECE)
 
 lint: $(STAMP) ## ruff, mypy, import-linter, shellcheck, hadolint
 	$(BIN)/ruff format --check .

@@ -76,13 +76,13 @@ _handed_out: set[int] = set()
 _RANDOM = random.SystemRandom()  # unseeded: with SEED each test would start with the previous test's ports
 
 
-def free_ports(count: int, lowest: int = 20000, span: int = 3000) -> int:
+def free_ports(count: int, lowest: int = 20000, span: int = 1500) -> int:
     """The first of `count` consecutive free ports, below the kernel's ephemeral range.
 
     No port is returned twice: a stopped server's port is free, but clients may still connect to it. Parallel test
     workers have separate ranges, because time passes between the check and the use of a port.
     """
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 4
+    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 8
     for _ in range(200):
         first = lowest + worker * span + _RANDOM.randrange(span - count)
         ports = range(first, first + count)
@@ -139,7 +139,7 @@ def make_project(
     """
     # Container and network names are global to the machine; SEED would give two clusters the same number.
     name = "shop" if runtime == "local" else f"shop-{os.getpid()}-{next(_COUNT)}"
-    first = free_ports(nodes, 11000, 500) if runtime == "hosts" else free_ports(nodes + 1)
+    first = free_ports(nodes, 11000, 250) if runtime == "hosts" else free_ports(nodes + 1)
     init_options = InitOptions(
         name=name,
         nodes=nodes,

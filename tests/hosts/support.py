@@ -35,7 +35,7 @@ def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
     options = InitOptions(
         name=f"{old.project.spec.name}-moved",
         nodes=2,
-        first_port=support.free_ports(2, 11000, 500),
+        first_port=support.free_ports(2, 11000, 250),
         hosts=(f"h1=unix:///var/run/docker.sock,{address}",),
     )
     config = successor.create(old, where, options).project.root / "haop.toml"

@@ -105,7 +105,7 @@ def test_edits_after_a_declined_move_take_effect_before_writes_stop(haop, folder
             hand_over.move(old, target, support.Quiet(), decline)
         config, port = target.project.root / "haop.toml", target.project.spec.nodes[0].port
         text = (
-            config.read_text().replace(f"port = {port}\n", f"port = {support.free_ports(1, 11000, 500)}\n") + endpoint
+            config.read_text().replace(f"port = {port}\n", f"port = {support.free_ports(1, 11000, 250)}\n") + endpoint
         )
         for name, code in (("shared_bufers", 2), ("shared_buffers", 0)):
             config.write_text(config_file.with_key(text, "postgres.parameters", name, "64MB"))

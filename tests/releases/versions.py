@@ -120,7 +120,7 @@ def project_of(version: Version, runtime: str) -> Iterator[Path]:
         # Container names are global to the machine.
         name = "shop-" + re.sub("[^a-z0-9]", "", folder.name.removeprefix("haop-test-"))
         postgres = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.installed_majors()[0]
-        port = support.free_ports(2, 11000, 500) if runtime == "hosts" else support.free_ports(2)
+        port = support.free_ports(2, 11000, 250) if runtime == "hosts" else support.free_ports(2)
         version.run(
             folder,
             "init",

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tiers import durations, history, slicing
+from tests.tiers import durations, history, matrix, slicing
 from tests.tiers.journal import Journal
 from tests.tiers.versions import NEWEST
 
@@ -18,7 +18,7 @@ CORE = {
     "user": "local",
     "other-user": "local",
 }
-TIERS = ("quick", *CORE, "slice")
+TIERS = ("quick", *CORE, "slice", "matrix", "soak")
 
 
 def pytest_addoption(parser):
@@ -44,8 +44,7 @@ def pytest_itemcollected(item):
 def pytest_collection_modifyitems(config, items):
     chosen = [item for item in items if os.environ.get("HAOP_SOAK") or not item.get_closest_marker("soak_only")]
     if wanted := set(config.option.tier or ()):
-        sliced = in_slice(config.rootpath, chosen) if "slice" in wanted else set()
-        chosen = [item for item in chosen if tiers(item) & wanted or item.nodeid in sliced]
+        chosen = in_tiers(config.rootpath, chosen, wanted)
     if config.option.resume:
         passed = journal(config).passed()
         chosen = [item for item in chosen if item.nodeid not in passed]
@@ -54,11 +53,27 @@ def pytest_collection_modifyitems(config, items):
     items[:] = chosen
 
 
+def in_tiers(root, items, wanted):
+    in_matrix = matrix.cases(items) | {item for item in items if tiers(item)}
+    found = {item for item in items if tiers(item) & wanted}
+    if "slice" in wanted:
+        found |= in_slice(root, [item for item in items if item in in_matrix])
+    if "matrix" in wanted:
+        found |= in_matrix
+    if "soak" in wanted:
+        found |= {item for item in items if item not in in_matrix or {"repeated", "soak"} & markers(item)}
+    return [item for item in items if item in found]
+
+
+def markers(item):
+    return {marker.name for marker in item.iter_markers()}
+
+
 def tiers(item):
-    """The tiers that always include this case. Without any, it runs in `make matrix` and in rotation in the slice."""
+    """The tiers of CI that always include this case."""
     if item.get_closest_marker("quick"):
         return {"quick"}
-    given = item.callspec.params if hasattr(item, "callspec") else {}
+    given = matrix.parameters(item)
     found = set()
     for marker in item.iter_markers("core"):
         for tier in marker.args or ("local",):
@@ -71,7 +86,8 @@ def tiers(item):
 def in_slice(root, items):
     rest = [item.nodeid for item in items if not tiers(item) and not item.get_closest_marker("matrix_only")]
     modules = slicing.affected(root, history.changed_files(root), {slicing.module(case) for case in rest})
-    return set(slicing.choose(rest, durations.load(), modules, history.commits(root)))
+    chosen = slicing.choose(rest, durations.load(), modules, history.commits(root))
+    return {item for item in items if item.nodeid in chosen}
 
 
 def pytest_collection_finish(session):
