@@ -55,6 +55,7 @@ def log(cluster: Cluster) -> str:
 
 
 @pytest.mark.parametrize("segments", [0, 3])
+@pytest.mark.differs("compose", cases="-3")  # the archive's container follows a new primary
 def test_archive_ahead_of_new_primary_follows_it_and_keeps_diverged_wal(shop: Cluster, segments: int) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -123,6 +124,7 @@ def test_wal_removed_on_primary_is_reported_as_archive_gap(shop: Cluster) -> Non
     assert restored_rows(shop, Target()) == rows(shop)
 
 
+@pytest.mark.differs("compose")
 def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     """Simulates a power cut on a disk that acknowledged fsync without writing."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
@@ -159,6 +161,7 @@ def test_a_repository_of_another_cluster_is_refused(runtime: str, shop: Cluster)
     await_archived(shop)
 
 
+@pytest.mark.differs("compose")  # the container starts as root, and could chown
 def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> None:
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime)
@@ -182,6 +185,7 @@ def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> 
             (made.project.root / "haop.toml").write_text(text)
 
 
+@pytest.mark.differs("compose")  # a bind mount outlives its folder
 def test_deleted_repository_confirms_no_commit_and_is_reinitialised(runtime: str) -> None:
     with archived(runtime, more="times = []\nzero_loss = true") as cluster:
         write(cluster, 1, 5)

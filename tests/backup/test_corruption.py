@@ -213,6 +213,7 @@ def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
     assert run(haop, shared, "backup", "verify").code == 0
 
 
+@pytest.mark.differs("compose")  # the node's container reads the repository
 def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
     take_backup(shared, full=True)
     add_row(shared)
@@ -230,6 +231,7 @@ def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
 
 @pytest.mark.every_engine
 @pytest.mark.core
+@pytest.mark.differs("hosts")
 def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)

@@ -85,6 +85,8 @@ POINTS = {
 
 @pytest.mark.every_engine
 @pytest.mark.parametrize("point", POINTS)
+@pytest.mark.differs("compose", cases="restore_recovering|nodes_stopped|recovering_ctrl_c")  # a container is left
+@pytest.mark.differs("hosts", cases="history_ended|nodes_stopped|primary_started")  # Patroni's state in etcd
 def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
     command, at, number = POINTS[point]
     interrupt_and_recover(shared, haop, command, at, number=number)

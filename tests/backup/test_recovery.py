@@ -35,6 +35,7 @@ def fail_over(cluster: Cluster) -> None:
 
 
 @pytest.mark.core
+@pytest.mark.differs(15)  # the format of WAL and of backups
 def test_pitr_stops_exactly_at_each_kind_of_target(runtime: str, major: int) -> None:
     with archived(runtime, postgres=major) as cluster:
         wanted: list[tuple[Target, int]] = []

@@ -126,6 +126,7 @@ def test_restore_to_later_target_after_an_earlier_one(shared: Cluster, haop: Hao
     take_backup(shared)
 
 
+@pytest.mark.differs("compose")  # the node's container reads the repository
 def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     up(shared, Quiet())
     take_backup(shared)
@@ -143,6 +144,7 @@ def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     )
 
 
+@pytest.mark.differs("compose")  # into new volumes
 def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)

@@ -182,6 +182,7 @@ def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, hao
     assert (done.code, "is unlogged" in done.err, "Traceback" in done.err) == (1, True, False), done.err
 
 
+@pytest.mark.differs("compose")  # the copy runs in a container
 def test_application_code_never_runs_as_superuser(shared: Cluster, haop: Haop) -> None:
     """Not even during planning, when PostgreSQL evaluates immutable functions."""
     login = shared.accounts.application

@@ -80,6 +80,7 @@ def rows_of_copy(haop, cluster, command):
         return copy.project.spec.postgres, rows(copy)
 
 
+@pytest.mark.differs("compose")  # by pg_upgrade, and each history has its image
 def test_both_histories_stay_restorable(runtime, haop):
     with shop(runtime, haop) as (first, run):
         old = first

@@ -38,6 +38,7 @@ def synchronous_standby_names(cluster: Cluster) -> str:
     return str(support.sql(cluster, support.primary_of(cluster), "SHOW synchronous_standby_names")[0][0])
 
 
+@pytest.mark.differs("compose")  # WAL goes from the repository into a volume
 def test_failover_salvages_wal_that_only_the_archive_has(shared: Cluster) -> None:
     """The standby has stopped receiving WAL, and the primary's disk is lost."""
     up(shared, Quiet())
@@ -101,6 +102,7 @@ def test_a_commit_waits_for_the_archive(shared: Cluster) -> None:
     assert "zero-loss-off" not in {finding.code for finding in status.observe(shared).findings}
 
 
+@pytest.mark.differs("compose")  # a volume is lost
 def test_failover_is_refused_without_primary_disk_and_archive(shared: Cluster) -> None:
     """The primary acknowledged commits after the archive had stopped."""
     up(shared, Quiet())

@@ -54,6 +54,8 @@ def shop(runtime: str) -> Iterator[Cluster]:
     indirect=["runtime"],
     scope="module",  # otherwise each case would start its own cluster
 )
+@pytest.mark.differs("compose", cases="pause|power-cut|guard-killed|started-by-hand")  # Docker's faults and fence
+@pytest.mark.differs("hosts", cases="kill|stop|pause|crash|power-cut|rolling-restart|standby|started-by-hand")
 def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, name: str) -> None:
     if intent.read(shop.project):  # a failed drill must not fail all later cases
         up(shop, Quiet())
@@ -79,6 +81,7 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
 
 @pytest.mark.every_engine
 @pytest.mark.parametrize("name", ["restore"])
+@pytest.mark.differs("compose", "hosts")  # the copy runs in a container
 def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
@@ -90,6 +93,7 @@ def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
 
 
 @pytest.mark.every_engine
+@pytest.mark.differs("compose", "hosts")
 def test_a_deployment_refuses_exactly_the_drills_that_it_cannot_run(folder, runtime):
     cluster = support.make_project(folder / "shop", runtime=runtime)
     assert obstacles(cluster) == REFUSED[runtime]

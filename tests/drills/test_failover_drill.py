@@ -122,6 +122,7 @@ def test_partition_is_refused_on_local_runtime_without_changes(shared: Cluster) 
      if major == MAJORS[-1] or staged[0] == "local" or staged[1] == "kill"],
     indirect=["runtime", "major"],
 )  # fmt: skip
+@pytest.mark.differs(15, cases="local-kill")  # pg_rewind and the control file
 def test_each_fault_loses_no_write_and_redundancy_is_restored(
     folder: Path, runtime: str, major: int, fault: str
 ) -> None:
@@ -152,6 +153,7 @@ def test_repeated_failovers_rejoin_with_and_without_rewind(shared: Cluster, repe
 
 
 @pytest.mark.every_engine
+@pytest.mark.differs("hosts")
 def test_third_node_follows_the_new_primary(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
     with support.running(made) as cluster:
@@ -195,6 +197,7 @@ def test_every_lost_acknowledged_write_is_reported(folder: Path, runtime: str) -
 
 
 @pytest.mark.core
+@pytest.mark.differs("compose")  # the WAL is collected from a volume
 def test_unreplicated_wal_is_salvaged_and_reported(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         cut = CutStream(cluster, find("kill"), Quiet())

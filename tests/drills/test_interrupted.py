@@ -142,6 +142,7 @@ def shop(runtime: str) -> Iterator[Shop]:
 
 
 @pytest.mark.parametrize("point", POINTS)
+@pytest.mark.differs("compose", cases="primary_paused|primary_fenced")  # Docker keeps the pause and the fence
 def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
     fault, at = POINTS[point]
     content = shop.order()
@@ -163,6 +164,7 @@ def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repeti
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.differs("compose", cases="-15")  # the fault is a partition
 def test_sigint_or_sigterm_during_drill_prints_heal_command(shop: Shop, ending: signal.Signals) -> None:
     fault = "pause" if shop.cluster.project.spec.runtime == "local" else "partition"
     content = shop.order()  # the drill undoes this fault when it exits, before any heal

@@ -34,6 +34,7 @@ def writing(ledger):
 
 @pytest.mark.matrix_only
 @pytest.mark.every_engine
+@pytest.mark.differs("compose", "hosts")  # PostgreSQL 17; Patroni copies the slots
 def test_consumers_miss_no_row(haop, folder, runtime):
     require(18)
     nodes = 3 if runtime == "hosts" else 2

@@ -31,7 +31,7 @@ from haop.system.clock import scaled
 from haop.system.waiting import meanwhile, wait_until
 from tests import support
 from tests.backup.support import take_backup
-from tests.conftest import require
+from tests.conftest import RUNTIMES, require
 from tests.guard.conftest import await_primary
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address, monitored
@@ -70,7 +70,7 @@ class Site:
     cluster: Cluster
     receiver: Receiver
     code: Path
-    channel: str
+    runtime: str
 
     def haop(self, *arguments):
         argv = (sys.executable, "-P", "-m", "haop", "-C", self.cluster.project.root, *arguments)
@@ -97,9 +97,10 @@ class Site:
         self.sql(f"SELECT pg_logical_emit_message(true, 'test', repeat('x', {megabytes} * 1024 * 1024))")
 
 
-@pytest.fixture(scope="module", params=["notify-local", "monitoring-compose", "notify-hosts"])
-def site(request):
-    table, runtime = request.param.split("-")
+@pytest.fixture(scope="module")
+def site(runtime):
+    """On Compose the Prometheus of `[monitoring]` evaluates the alerts; elsewhere haop does, with `[notify]`."""
+    table = "monitoring" if runtime == "compose" else "notify"
     address = docker_bridge_address() if runtime == "compose" else "127.0.0.1"
     with Receiver(address).running() as receiver, support.folder() as folder, support.folder() as code:
         for name in ("templates", "compose"):
@@ -113,7 +114,7 @@ def site(request):
         tables = f'{pooler_table(runtime)}\n[backup]\nrepository = "{folder}"\ntimes = ["03:00"]\n'
         with monitored(receiver, tables, runtime=runtime, table=table, **options) as cluster:
             take_backup(cluster)
-            made = Site(cluster, receiver, code, request.param)
+            made = Site(cluster, receiver, code, runtime)
             made.install()
             yield made
 
@@ -275,11 +276,11 @@ class Row:
     fault: Callable
     titles: dict[str, str]  # for each alert, a pattern of its title
     writes: str = "work"
-    without: tuple[str, ...] = ()  # channels that cannot have it
+    without: tuple[str, ...] = ()  # runtimes that cannot have it
 
 
 END = "(solved|closed by an operator): "
-ONE_MACHINE = ("notify-hosts",)
+ONE_MACHINE = ("hosts",)
 TABLE = [
     Row("test", notify_test, {"HaopAlertTest": "a test"}),
     Row("no primary", no_node, {"HaopNoPrimary": "no node (answers|accepts writes)"}, "fail: there is no primary"),
@@ -294,7 +295,7 @@ TABLE = [
         "(work|wait for a synchronous standby)",
     ),
     Row("paused", paused_guard, {"HaopGuardPaused": "(the guard|Patroni) is paused"}),
-    Row("dead guard", dead_guard, {"HaopGuardAbsent": "no metrics"}, "unknown", ("notify-local", *ONE_MACHINE)),
+    Row("dead guard", dead_guard, {"HaopGuardAbsent": "no metrics"}, "unknown", ("local", *ONE_MACHINE)),
     Row("lag", paused_replay, {"HaopReplicationLag": r"db\d is .* behind the primary"}, without=ONE_MACHINE),
     Row("slot", unused_slot, {"HaopSlotRetention": "the replication slot unused retains"}, without=ONE_MACHINE),
     Row("transaction", open_transaction, {"HaopLongTransaction": r"a transaction on db\d has been open"}),
@@ -348,9 +349,12 @@ def test_table_has_every_alert():
 
 
 @pytest.mark.matrix_only
+@pytest.mark.differs("compose", cases="test|no primary|dead guard|endpoint died|limits|failover")  # Prometheus
+@pytest.mark.differs("hosts", cases="no primary|paused|pooler")  # no guard gathers the facts
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: row.name)
+@pytest.mark.parametrize("runtime", [*RUNTIMES, "hosts"], ids="notify-{}".format, indirect=True, scope="session")
 def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
-    if site.channel in row.without:
+    if site.runtime in row.without:
         pytest.skip("this deployment or channel cannot have that fault, or repairs it at once")
     wait_until(lambda: not channel.firing(site.cluster), deadline=120, pause=1, waiting_for="earlier alerts to end")
     name, before = site.cluster.project.spec.name, len(site.receiver.messages)

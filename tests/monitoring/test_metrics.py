@@ -63,6 +63,8 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
 
 
 @pytest.mark.core
+@pytest.mark.differs(15)  # other statistics views
+@pytest.mark.differs("compose")
 def test_scrape_has_every_metric_and_needs_little_cpu(runtime: str, major: int) -> None:
     with cluster_with_all_metrics(runtime, major) as shop:
         assert_every_metric_has_a_series(shop)

@@ -29,18 +29,22 @@ COPY public.moved (n) FROM stdin;
 \.
 """
 DEFAULT_PATH = '"$user", public'
+SERVERS = [("local", 15), ("compose", 15), ("compose", 17), ("compose", 18)]  # the local 18 has no TLS
+pytestmark = [
+    pytest.mark.parametrize(("runtime", "major"), SERVERS, indirect=["runtime"], scope="module"),
+    pytest.mark.differs(15),  # the only case on processes
+]
 
 
-@pytest.fixture(scope="module", params=["local-15", "compose-15", "compose-17", "compose-18"])
-def shop(request):
+@pytest.fixture(scope="module")
+def shop(runtime, major):
     """The images have PgBouncer 1.18, 1.24 and 1.26. The database OTHER is created after `haop up`."""
-    runtime, major = request.param.split("-")
-    if major == "17":
+    if major == 17:
         require(18, runtime)
         if "postgres:17" not in support.compose_images():
             pytest.skip("the image postgres:17 is not on this machine")
-    stand_in = "old-pgbouncer" if request.param == "compose-15" else None
-    with pooled(runtime, postgres=require(int(major), runtime), stand_in=stand_in) as cluster:
+    stand_in = "old-pgbouncer" if (runtime, major) == ("compose", 15) else None
+    with pooled(runtime, postgres=require(major, runtime), stand_in=stand_in) as cluster:
         administer(cluster, 'CREATE DATABASE "Other-db.2 ""b""" OWNER shop TEMPLATE template0')
         administer(cluster, "CREATE TABLE pooled (n int); GRANT ALL ON pooled TO PUBLIC", OTHER)
         administer(cluster, "GRANT CONNECT ON DATABASE postgres, shop TO PUBLIC")
@@ -144,6 +148,7 @@ def test_statement_timeout_is_accepted_at_login(shop):
             assert b"SCRAM-SHA-256" in link.recv(1000)
 
 
+@pytest.mark.differs(17)  # PgBouncer 1.24 accepts options, but no search_path
 def test_options_are_accepted_from_1_20_on(shop):
     asked = address(shop, options="-c statement_timeout=300000 -c TimeZone=Asia/Tokyo")
     if version(shop) < (1, 20):
@@ -154,6 +159,7 @@ def test_options_are_accepted_from_1_20_on(shop):
         assert {value(link, "SHOW TimeZone") for _ in range(3)} == {"Asia/Tokyo"}
 
 
+@pytest.mark.differs(17)  # PgBouncer 1.24 accepts options, but no search_path
 def test_startup_search_path_is_kept_or_refused(shop):
     asked = address(shop, options="-c search_path=tenant")
     if version(shop) < (1, 26):

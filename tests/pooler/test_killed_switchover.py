@@ -31,6 +31,7 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("victims", VICTIMS, ids=lambda victims: "_and_".join(sorted(victims)))
+@pytest.mark.differs("compose", cases="pooler|guard_and_haop")  # the pause's timer runs in the container
 def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
     """The pooler is paused, the old primary is fenced, and no standby is promoted."""
     kill_switchover_under_load(shop, victims, "before haop.engines.streaming.members.Members.promote")

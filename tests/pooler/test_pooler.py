@@ -38,6 +38,7 @@ def switch_over(cluster: Cluster, *, force: bool = False) -> None:
 
 
 @pytest.mark.core
+@pytest.mark.differs("compose", "hosts")
 def test_switchover_causes_no_client_error(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop)) as writers:
@@ -49,6 +50,7 @@ def test_switchover_causes_no_client_error(shop: Cluster) -> None:
 
 
 @pytest.mark.parametrize("drill", ["switchover", "rolling-restart"])
+@pytest.mark.differs("hosts", cases="rolling-restart")
 def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: str) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop)) as writers:
@@ -58,6 +60,7 @@ def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: 
     assert not [error for client in writers for error in client.errors]
 
 
+@pytest.mark.differs("hosts")  # Patroni's switchover
 def test_open_transaction_blocks_switchover_unless_forced(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop), 3) as writers, connect(pooler_dsn(shop)) as idle:
@@ -89,6 +92,7 @@ def test_forced_switchover_tolerates_already_ended_transaction(shop: Cluster, mo
     assert support.primary_of(shop) != old
 
 
+@pytest.mark.differs("hosts")
 def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> None:
     if not shop.deployment.has_guard:
         pytest.skip("Patroni demotes it by itself")
@@ -106,6 +110,7 @@ def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> No
     wait_until(lambda: leads_to(primary), deadline=60, waiting_for="the pooler to come back")
 
 
+@pytest.mark.differs("compose", "hosts")
 def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
     shop.runtime.kill(support.standby_of(shop))
@@ -145,6 +150,7 @@ def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
         up(shop, Quiet())
 
 
+@pytest.mark.differs("compose")  # the timer runs in the container
 def test_pooler_pause_times_out(shop: Cluster) -> None:
     with clients(pooler_dsn(shop), 3) as writers:
         for each in RunningPooler.of(shop):
@@ -194,6 +200,7 @@ def test_invalid_pause_timeout_is_rejected(seconds: str) -> None:
         Pooler.from_table(Table("pooler", {"pause_timeout": seconds}), given=True)
 
 
+@pytest.mark.differs("compose", "hosts")  # the secrets are kept elsewhere
 def test_pooler_rejects_superuser_and_hides_credentials(shop: Cluster) -> None:
     admin = shop.accounts.admin
     with pytest.raises(psycopg.OperationalError):

@@ -29,6 +29,7 @@ def shop(shared):
 
 
 @pytest.mark.parametrize("step", BEFORE_START)
+@pytest.mark.differs("compose", cases="convert")  # the data are moved within volumes
 def test_failure_before_the_start_returns_to_the_old_version(shop, runtime, step):
     with writing(shop) as ledger:
         haop(shop, "upgrade", *to(runtime, 17), "--yes", code=1, interrupt=("fail", step))
@@ -42,6 +43,7 @@ def test_failure_before_the_start_returns_to_the_old_version(shop, runtime, step
     ("how", "step"),
     [*(("kill", step) for step in (*BEFORE_START, *AFTER_START)), *(("fail", step) for step in AFTER_START)],
 )
+@pytest.mark.differs("compose", cases="kill-(convert|start)")  # a job's container outlives haop
 def test_same_command_completes_an_interrupted_upgrade(shop, runtime, how, step):
     with writing(shop) as ledger:
         code = -signal.SIGKILL if how == "kill" else 1
@@ -52,6 +54,7 @@ def test_same_command_completes_an_interrupted_upgrade(shop, runtime, how, step)
     assert_contents(shop, 17)
 
 
+@pytest.mark.differs("compose")
 def test_other_commands_name_the_way_out_and_a_killed_return_is_completed(shop, runtime):
     with writing(shop) as ledger:
         haop(shop, "upgrade", *to(runtime, 17), "--yes", code=-signal.SIGKILL, interrupt=("kill", "convert"))
