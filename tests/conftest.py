@@ -22,7 +22,6 @@ from haop.errors import HaopError
 from haop.postgres.binaries import installation
 from haop.system.clock import TIME_SCALE
 from tests import support
-from tests.tiers.groups import group
 from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
 
 # In the environment, so that parallel test workers have the same values.
@@ -74,18 +73,6 @@ def pytest_report_header() -> list[str]:
     if missing := lacking & REQUIRED:
         raise pytest.UsageError(f"HAOP_REQUIRE asks for {', '.join(sorted(missing))}, which this machine lacks")
     return lines
-
-
-@pytest.hookimpl(optionalhook=True)  # a hook of pytest-xdist
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
-    """Tests that share a cluster run one after the other."""
-    from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
-
-    class Groups(LoadScopeScheduling):  # type: ignore[misc]
-        def _split_scope(self, nodeid: str) -> str:
-            return group(nodeid)
-
-    return Groups(config, log)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

@@ -33,6 +33,10 @@ class Durations:
         """The seconds of the shared fixtures, which the first case of a group pays."""
         return self.groups.get(group(case), {}).get(_SHARED, 0)
 
+    def of_group(self, cases):
+        """The seconds of cases of one group. Tests without a server are not measured, and count as none."""
+        return self.of_fixtures(cases[0]) + sum(map(self.of_case, cases)) if group(cases[0]) in self.groups else 0
+
 
 def load():
     return Durations(json.loads(FILE.read_text()))

@@ -9,6 +9,13 @@ def group(case):
     >>> group("tests/cli/test_lock.py::test_a"), group("tests/drills/test_a.py::test_b[compose-kill-pg18]")
     ('tests/cli/test_lock.py', 'tests/drills/test_a.py compose')
     """
-    module, _, name = case.partition("::")
-    runtime = re.search(r"[-\[](local|compose|hosts)[-\]]", name)
-    return f"{module} {runtime[1]}" if runtime else module
+    return " ".join(filter(None, (module(case), runtime(case))))
+
+
+def module(case):
+    return case.partition("::")[0]
+
+
+def runtime(case):
+    found = re.search(r"[-\[](local|compose|hosts)[-\]]", case.partition("::")[2])
+    return found[1] if found else None

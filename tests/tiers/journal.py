@@ -1,7 +1,10 @@
 """The results of a long run, a line for each case, so that the next run can resume it."""
 
 import json
-from collections import defaultdict
+import os
+import shutil
+from collections import Counter, defaultdict
+from pathlib import Path
 
 import pytest
 
@@ -13,8 +16,15 @@ class Journal:
 
     def passed(self):
         """The cases whose last run on this code passed. A skipped case is tried again."""
-        last = {entry["case"]: entry["outcome"] for entry in entries(self._path) if entry["code"] == self._code}
-        return {case for case, outcome in last.items() if outcome == "passed"}
+        return {case for case, entry in self._last().items() if entry["outcome"] == "passed"}
+
+    def _last(self):
+        return {entry["case"]: entry for entry in entries(self._path) if entry["code"] == self._code}
+
+    def pytest_sessionstart(self):
+        """Coverage that was measured on other code counts other lines."""
+        if (checkout := os.environ.get("HAOP_COVERAGE")) and not self._last():
+            shutil.rmtree(Path(checkout, ".coverage"), ignore_errors=True)
 
     def pytest_runtest_logreport(self, report):
         self._reports[report.nodeid].append(report)
@@ -36,6 +46,11 @@ class Journal:
         if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.passed():
             print(f"\nnothing is left to run on this code; to begin again, delete {self._path}")
             session.exitstatus = pytest.ExitCode.OK
+
+    def pytest_terminal_summary(self, terminalreporter):
+        counts = Counter(entry["outcome"] for entry in self._last().values())
+        outcomes = ", ".join(f"{outcome} {count}" for outcome, count in sorted(counts.items()))
+        terminalreporter.write_line(f"all runs on this code: {outcomes or 'no case'}")
 
 
 def entries(path):

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.tiers import durations, history, matrix, slicing
+from tests.tiers.groups import module
 from tests.tiers.journal import Journal
 from tests.tiers.versions import NEWEST
 
@@ -29,6 +30,13 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     if config.option.resume and not hasattr(config, "workerinput"):
         config.pluginmanager.register(journal(config))
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config, log):
+    from tests.tiers.scheduler import Groups  # needs pytest-xdist
+
+    return Groups(config, log)
 
 
 def journal(config):
@@ -85,8 +93,9 @@ def tiers(item):
 
 def in_slice(root, items):
     rest = [item.nodeid for item in items if not tiers(item) and not item.get_closest_marker("matrix_only")]
-    modules = slicing.affected(root, history.changed_files(root), {slicing.module(case) for case in rest})
-    chosen = slicing.choose(rest, durations.load(), modules, history.commits(root))
+    changed = history.changed_files(root)
+    modules = slicing.affected(root, changed, set(map(module, rest)))
+    chosen = slicing.choose(rest, durations.load(), changed, modules, history.commits(root))
     return {item for item in items if item.nodeid in chosen}
 
 

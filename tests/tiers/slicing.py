@@ -1,32 +1,56 @@
 """The slice: as many cases outside all tiers as fit into CI's time budget. Deterministic for a commit."""
 
 import re
+from collections import defaultdict
 from pathlib import PurePosixPath
 
-from tests.tiers.groups import group
+from tests.tiers import features
+from tests.tiers.groups import group, module
 
 SECONDS = 330  # the sum over its cases, three of which run at a time
+_LARGEST_SHARE = 1 / 8  # of the time, for one case, if not every feature can have one
+# Irrational steps spread evenly even if CI runs only some commits. With one step, a feature would keep its case.
+_FEATURE_STEP, _CASE_STEP = (5**0.5 - 1) / 2, 2**0.5 - 1
 
 
-def choose(cases, durations, affected_modules, turn, seconds=SECONDS):
-    """Half of the time goes to the affected modules, the most affected first; the rest to all cases in rotation.
+def choose(cases, durations, changed_files, affected_modules, turn, *, seconds=SECONDS):
+    """One case of each feature on each deployment, before a second of any; first those whose code changed.
 
-    The rotation advances with each `turn`, so that every case runs eventually. A case that exceeds the remaining
-    time is skipped.
+    The order of the others, and the case that stands for each, advance with every `turn`.
     """
-    ordered = sorted(cases, key=lambda case: (group(case), case))
-    affected = [
-        case for name in affected_modules for case in _rotated([c for c in ordered if module(c) == name], turn)[:3]
-    ]
-    chosen, spent = [], 0
-    for candidates, limit in ((affected, seconds / 2), (_rotated(ordered, turn), seconds)):
-        for case in candidates:
-            has_fixtures = group(case) in map(group, chosen)
-            cost = durations.of_case(case) + (0 if has_fixtures else durations.of_fixtures(case))
-            if case not in chosen and spent + cost <= limit:
+    queues = _queues(cases, changed_files, affected_modules, turn)
+    chosen, left = [], seconds
+
+    def cost(case):
+        return durations.of_case(case) + (0 if group(case) in map(group, chosen) else durations.of_fixtures(case))
+
+    while queues := [queue for queue in queues if queue]:
+        cheapest = [min(map(cost, queue)) for queue in queues]
+        before = len(chosen)
+        for number, queue in enumerate(queues):
+            limit = left - sum(cheapest[number + 1 :])
+            if limit < cheapest[number]:
+                limit = min(left, max(cheapest[number], seconds * _LARGEST_SHARE))
+            if case := next((case for case in queue if cost(case) <= limit), None):
+                left -= cost(case)
                 chosen.append(case)
-                spent += cost
+                queue.remove(case)
+        if len(chosen) - before < len(queues):
+            break
     return chosen
+
+
+def _queues(cases, changed_files, affected_modules, turn):
+    """The cases of each feature on each deployment, all in the order of preference."""
+    members = defaultdict(list)
+    for case in sorted(cases):
+        members[features.of_case(case)].append(case)
+    changed = [pair for file in changed_files for pair in features.of_file(file) if pair in members]
+    ranks = {name: rank for rank, name in enumerate(affected_modules)}
+    return [
+        sorted(_rotated(members[pair], turn, _CASE_STEP), key=lambda case: ranks.get(module(case), len(ranks)))
+        for pair in dict.fromkeys((*changed, *_rotated(sorted(members), turn, _FEATURE_STEP)))
+    ]
 
 
 def affected(root, changed_files, modules):
@@ -36,13 +60,8 @@ def affected(root, changed_files, modules):
     return list(dict.fromkeys(found))
 
 
-def module(case):
-    return case.partition("::")[0]
-
-
-def _rotated(cases, turn):
-    """Rotate by steps of the golden ratio, which spread evenly even if CI runs only some commits."""
-    first = int(turn * 0.6180339887 % 1 * len(cases))
+def _rotated(cases, turn, step):
+    first = int(turn * step % 1 * len(cases))
     return cases[first:] + cases[:first]
 
 

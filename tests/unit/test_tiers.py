@@ -2,16 +2,23 @@
 
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from tests.tiers import durations, slicing
+from tests.tiers import durations, features, slicing
 from tests.tiers.durations import Durations
 
 ROOT = Path(__file__).parents[2]
-CASES = [f"tests/test_{module}.py::test_{number}" for module in "abcdefgh" for number in range(5)]
-TEN_EACH = Durations({f"tests/test_{module}.py": {"(shared fixtures)": 5, "test_0": 10} for module in "abcdefgh"})
+PAIRS = [(feature, runtime) for feature in ("backup", "pooler") for runtime in ("local", "compose", "hosts")]
+CASES = [f"tests/{feature}/test_a.py::test_{number}[{runtime}]" for feature, runtime in PAIRS for number in range(4)]
+TEN_EACH = Durations(
+    {
+        f"tests/{feature}/test_a.py {runtime}": {"(shared fixtures)": 5, f"test_0[{runtime}]": 10, "a": 10, "b": 10}
+        for feature, runtime in PAIRS
+    }
+)
 SUITE = """
 import pathlib, pytest
 
@@ -23,6 +30,16 @@ def test_pure(): pass
 @pytest.mark.parametrize("runtime", ["local", "compose", "hosts"])
 def test_promise(runtime, major): pass
 
+@pytest.mark.differs("compose", cases="kill")
+@pytest.mark.differs(15)
+@pytest.mark.parametrize("major", [15, 18])
+@pytest.mark.parametrize("fault", ["kill", "hang"])
+@pytest.mark.parametrize("runtime", ["local", "compose"])
+def test_fault(runtime, fault, major): pass
+
+@pytest.mark.parametrize("runtime", ["compose", "hosts"])
+def test_image(runtime): pass
+
 def test_rest(): assert pathlib.Path("fixed").exists()
 
 @pytest.mark.matrix_only
@@ -33,23 +50,76 @@ def test_random(): pass
 """
 
 
-def test_the_slice_fills_its_time_and_counts_shared_fixtures_once():
-    assert slicing.choose(CASES, TEN_EACH, [], 0, seconds=70) == CASES[:6]
+def choose(changed=(), affected=(), turn=0, seconds=120, *, cases=CASES, known=TEN_EACH):
+    return slicing.choose(cases, known, changed, affected, turn, seconds=seconds)
+
+
+def counts(cases):
+    return Counter(map(features.of_case, cases))
+
+
+@pytest.mark.parametrize("turn", range(12))
+@pytest.mark.parametrize(("seconds", "wanted"), [(50, [1] * 3), (90, [1] * 6), (115, [1, 1, 1, 1, 2, 2])])
+def test_the_slice_takes_each_feature_on_each_deployment_before_a_second(turn, seconds, wanted):
+    assert sorted(counts(choose(turn=turn, seconds=seconds)).values()) == wanted
+
+
+@pytest.mark.parametrize("turn", range(12))
+def test_a_slow_case_does_not_take_the_place_of_another_feature(turn):
+    slow = Durations({name: {**seconds, "test_1[local]": 40} for name, seconds in TEN_EACH.groups.items()})
+    assert len(counts(choose(turn=turn, seconds=100, known=slow))) == 6
+
+
+def test_the_slice_takes_no_second_case_while_a_feature_has_none():
+    known = Durations(TEN_EACH.groups | {"tests/pooler/test_a.py hosts": {"test_0[hosts]": 500}})
+    assert list(counts(choose(seconds=200, known=known)).values()) == [1] * 5
 
 
 def test_the_slice_does_not_depend_on_the_order_of_collection():
-    assert slicing.choose(CASES[::-1], TEN_EACH, [], 7, seconds=70) == slicing.choose(CASES, TEN_EACH, [], 7, 70)
+    assert choose(turn=7, cases=CASES[::-1]) == choose(turn=7)
 
 
-def test_affected_modules_get_half_of_the_slice():
-    chosen = slicing.choose(CASES, TEN_EACH, ["tests/test_g.py", "tests/test_h.py"], 0, seconds=70)
-    assert chosen == [*CASES[30:33], *CASES[:3]]
+@pytest.mark.parametrize("turn", range(3))
+@pytest.mark.parametrize(
+    ("changed", "first"),
+    [
+        (["haop/pooler/feature.py"], {("pooler", "local"), ("pooler", "compose"), ("pooler", "hosts")}),
+        (["templates/backup/restore.sh"], {("backup", "local"), ("backup", "compose"), ("backup", "hosts")}),
+        (["docs/backups.md", "compose/pgbouncer/Dockerfile"], {("pooler", "compose"), ("pooler", "hosts")}),
+        (["haop/backup/hosts.py", "haop/pooler/feature.py"], {("backup", "hosts")}),
+    ],
+)
+def test_the_slice_begins_with_the_features_whose_code_changed(changed, first, turn):
+    assert set(counts(choose(changed, turn=turn, seconds=15 * len(first)))) == first
+
+
+@pytest.mark.parametrize(
+    ("file", "pair"),
+    [
+        ("haop/agent/keeper.py", ("failover", "hosts")),
+        ("haop/agent/watcher.py", ("guard", "hosts")),
+        ("compose/patroni/Dockerfile", ("cluster", "hosts")),
+        ("templates/node/rewind.sh", ("failover", "local")),
+        ("templates/adoption/steps.sh", ("adoption", "compose")),
+        ("templates/compose/compose.yaml.j2", ("cluster", "compose")),
+    ],
+)
+def test_templates_and_container_programs_belong_to_a_feature(file, pair):
+    assert (ROOT / file).exists()
+    assert pair in features.of_file(file)
+
+
+def test_an_affected_module_stands_for_its_feature():
+    other = "tests/backup/test_b.py::test_0[local]"
+    known = Durations(TEN_EACH.groups | {"tests/backup/test_b.py local": {"test_0[local]": 10}})
+    for turn in range(6):
+        assert other in choose([], ["tests/backup/test_b.py"], turn, 90, cases=[*CASES, other], known=known)
 
 
 @pytest.mark.parametrize("commits_per_run", [1, 7, 20])
 def test_the_rotation_reaches_every_case(commits_per_run):
-    turns = range(0, 40 * commits_per_run, commits_per_run)
-    assert {case for turn in turns for case in slicing.choose(CASES, TEN_EACH, [], turn, seconds=70)} == {*CASES}
+    turns = range(0, 60 * commits_per_run, commits_per_run)
+    assert {case for turn in turns for case in choose(turn=turn, seconds=50)} == {*CASES}
 
 
 @pytest.mark.parametrize(
@@ -91,13 +161,21 @@ def run_pytest(folder, *options):
 def test_markers_decide_the_tier(tmp_path):
     assert run_pytest(tmp_path, "--tier=quick", "--tier=local") == (0, ["pure", "promise[local-18]"])
     assert run_pytest(tmp_path, "--tier=patroni") == (0, ["promise[hosts-18]"])
-    others = ["promise[local-15]", "promise[compose-15]", "promise[compose-18]", "promise[hosts-15]", "rest"]
+
+
+def test_the_matrix_repeats_a_test_only_where_it_differs_and_the_soak_has_the_rest(tmp_path):
+    faults = [f"fault[local-{fault}-{major}]" for fault in ("kill", "hang") for major in (15, 18)]
+    others = [*faults, "fault[compose-kill-18]", "image[compose]", "rest"]
+    core = ["pure", "promise[local-18]", "promise[hosts-18]"]
+    assert run_pytest(tmp_path, "--tier=matrix") == (1, [*core, *others, "large"])
     assert run_pytest(tmp_path, "--tier=slice") == (1, others)
+    everything, soak = run_pytest(tmp_path)[1], run_pytest(tmp_path, "--tier=soak")[1]
+    assert sorted(everything) == sorted([*core, *others, "large", *soak])
 
 
 def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     code, first = run_pytest(tmp_path, "--resume=results.jsonl")
-    assert (code, len(first)) == (1, 9)
+    assert (code, len(first)) == (1, 19)
     (tmp_path / "fixed").touch()
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])
