@@ -246,6 +246,7 @@ def test_init_chooses_local_without_docker(haop: Haop, folder: Path) -> None:
     assert not (folder / "no-engine" / "stack" / "compose.yaml").exists()
 
 
+@pytest.mark.differs("compose")
 @pytest.mark.parametrize("runtime", RUNTIMES)
 @pytest.mark.parametrize("engine", ["an engine", "no engine"])
 def test_runtime_option_overrides_detection(

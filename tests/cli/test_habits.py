@@ -185,6 +185,7 @@ def warn(shop: Cluster, *texts: str) -> None:
     )
 
 
+@pytest.mark.differs("compose")  # `down -v` removes volumes
 def test_compose_words_work_and_down_v_asks(shop: Cluster) -> None:
     assert run(shop, "up", "-d", "--wait").code == 0
     refused = run(shop, "down", "-v")
@@ -196,6 +197,7 @@ def test_compose_words_work_and_down_v_asks(shop: Cluster) -> None:
     assert run(shop, "drill", "show") == run(shop, "drill", "show", "last")
 
 
+@pytest.mark.differs("compose")  # Docker keeps the logs
 def test_logs_take_names_a_tail_and_an_end(shop: Cluster) -> None:
     warn(shop, "one", "two", "three")
     last = entries(shop, "db1", "--level", "warning", "-n", "2")
@@ -210,6 +212,7 @@ def test_logs_take_names_a_tail_and_an_end(shop: Cluster) -> None:
         assert run(shop, "logs", *wrong).code == 2
 
 
+@pytest.mark.differs("compose")  # Docker keeps the logs
 def test_logs_follow_after_their_tail_and_ctrl_c_is_the_last_line(shop: Cluster) -> None:
     warn(shop, "older", "old")
     argv = (*HAOP, "logs", "-f", "--tail", "1", "--level", "warning", "--json", "db1")

@@ -73,6 +73,7 @@ def recover_with_new_guard(cluster: Cluster, writers: Clients) -> None:
     assert intent.read(cluster.project) is None
 
 
+@pytest.mark.differs("compose", cases="fencing")  # a fence of a container has several steps
 @pytest.mark.parametrize("moment", ["fencing", "fenced", "promoting", "promoted"])
 def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
@@ -82,6 +83,7 @@ def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: 
     assert not writers.lost()
 
 
+@pytest.mark.differs("compose")  # the salvaged WAL is a copy in the standby's volume
 @pytest.mark.core
 def test_failover_interrupted_after_salvage_is_completed_by_next_guard(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
@@ -96,6 +98,7 @@ def test_failover_interrupted_after_salvage_is_completed_by_next_guard(shop: Clu
     assert not writers.lost()
 
 
+@pytest.mark.differs("compose", cases="readmitted")  # the container's restart policy is still off
 @pytest.mark.parametrize("moment", ["readmitted", "started"])
 def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     old = support.primary_of(shop)
@@ -108,6 +111,7 @@ def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: st
     assert not writers.lost()
 
 
+@pytest.mark.differs("compose")  # Docker starts the nodes, not haop
 @pytest.mark.parametrize("moment", ["fenced", "promoted"])
 def test_reboot_during_failover_loses_no_write(shop: Cluster, moment: str) -> None:
     """Docker restarts all containers, whatever their role was; local processes wait for a guard."""

@@ -91,6 +91,7 @@ def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> No
     assert not writers.lost()
 
 
+@pytest.mark.differs("compose")  # the server is process 1 of its container
 def test_failover_only_after_three_crash_restarts_in_a_minute(shop: Cluster) -> None:
     """Simulates the OOM killer: after a child process is killed, PostgreSQL restarts by itself."""
     old = support.primary_of(shop)
@@ -144,6 +145,7 @@ def test_standby_crash_then_primary_crash_loses_no_write(shop: Cluster) -> None:
     assert not writers.lost()
 
 
+@pytest.mark.differs("compose", cases="standby")  # the node that starts first cannot resolve the other's name
 @pytest.mark.parametrize("first", ["primary", "standby"])
 def test_reboot_loses_no_write_in_any_start_order(shop: Cluster, first: str) -> None:
     """Simulates a reboot: all processes are killed, then one node and a new guard start."""

@@ -1,5 +1,7 @@
 """The guard enforces fencing: it kills a server on a fenced data directory, even while paused."""
 
+import pytest
+
 from haop.cluster import Cluster
 from haop.operations import failover
 from haop.project import guard_hold
@@ -12,6 +14,7 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
+@pytest.mark.differs("compose")  # the guard finds the server through Docker
 def test_paused_guard_kills_server_on_fenced_data(shop: Cluster) -> None:
     old = support.primary_of(shop)
     guard_hold.pause(shop.project, None, "a test")

@@ -36,6 +36,7 @@ def shop(three: Cluster) -> Cluster:
     return without_guard(three)
 
 
+@pytest.mark.differs("compose", cases="guard")  # the reason is read from the container's log
 @pytest.mark.parametrize("by", ["guard", "up", "rejoin"])
 def test_standby_missing_wal_needs_rebuild(shop: Cluster, by: str) -> None:
     """pg_rewind cannot help, because it needs that WAL too."""

@@ -196,6 +196,7 @@ def test_probe_loop_handles_sigterm_after_sigstop() -> None:
             child.kill()
 
 
+@pytest.mark.differs("compose")  # exits come from Docker's events
 def test_probes_wake_guard_only_on_node_failure(shop: Cluster) -> None:
     process.stop(shop.project)
     until = threading.Event()

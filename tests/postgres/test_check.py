@@ -101,6 +101,7 @@ def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
     support.sql(cluster, primary, f"DROP MATERIALIZED VIEW unseen; {gone}", database="shop")
 
 
+@pytest.mark.differs("compose", "hosts")  # the checks run in containers
 @pytest.mark.core
 @pytest.mark.every_engine
 def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) -> None:
@@ -129,6 +130,7 @@ def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) ->
     assert tls == {"ok" if shop.runtime.tls else "skipped"}
 
 
+@pytest.mark.differs("compose", "hosts")  # the checks run in containers
 @pytest.mark.core
 @pytest.mark.every_engine
 def test_changed_byte_and_torn_page_on_standby_are_found(shop: Cluster, haop: Haop) -> None:
@@ -300,6 +302,7 @@ def permissive(folder: Path, runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.differs("compose")  # the image has TLS, which a local build may lack
 def test_replication_without_tls_is_reported(permissive: Cluster) -> None:
     shop = permissive
     if not shop.runtime.tls:

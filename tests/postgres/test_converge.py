@@ -165,6 +165,7 @@ CHANGES: dict[str, tuple[dict[str, str | None], ...]] = {
 DEFAULTS = {"max_connections": "100", "max_worker_processes": "8", "work_mem": "4MB", "shared_buffers": "128MB"}
 
 
+@pytest.mark.differs("compose")  # also a memory limit, which recreates the containers
 def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
     for number, asked in enumerate(CHANGES[shop.runtime]):
         shop.set_parameters(**asked)
@@ -196,6 +197,7 @@ def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
     assert "max_connections 120 → " in audit
 
 
+@pytest.mark.differs("hosts")  # Patroni applies the settings
 @pytest.mark.every_engine("local")  # independent of the runtime
 def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None:
     before = shop.start_times()
@@ -208,6 +210,7 @@ def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None
     assert shop.start_times() == before
 
 
+@pytest.mark.differs("hosts")  # Patroni applies the settings
 @pytest.mark.every_engine("local")  # independent of the runtime
 def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
     before, (now,) = shop.start_times(), shop.setting_values("max_locks_per_transaction")
@@ -221,6 +224,7 @@ def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
     assert not named(shop.up(consent_not_expected), "restart-needed")
 
 
+@pytest.mark.differs("compose")  # the image's postgres checks the settings
 def test_invalid_setting_is_refused_without_changes(shop: Shop) -> None:
     conf = shop.root / "stack/postgresql.conf"
     before, text = shop.start_times(), conf.read_text()
@@ -243,6 +247,7 @@ def test_shared_buffers_beyond_the_machine_stop_no_node(shop: Shop, command: str
     assert shop.start_times() == before
 
 
+@pytest.mark.differs("compose")  # Docker keeps restarting the standby
 def test_setting_that_prevents_startup_spares_primary(shop: Shop) -> None:
     primary = support.primary_of(shop.cluster)
     before = shop.start_times()[primary]
@@ -280,6 +285,7 @@ def rotate_passwords(shop: Shop) -> None:
     support.add_special_characters(shop.root)
 
 
+@pytest.mark.differs("compose")  # running containers get the new secrets
 def test_up_applies_new_passwords_from_env(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     old, before = logins(shop), shop.start_times()
     rotate_passwords(shop)
@@ -305,6 +311,7 @@ def _killed(*_: object) -> None:
     raise KeyboardInterrupt
 
 
+@pytest.mark.differs("compose")  # new containers get the new secrets
 def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None:
     old = logins(shop)
     down(shop.cluster, Quiet(), volumes=False, report=print)
@@ -340,6 +347,7 @@ def slots(shop: Shop, node: str) -> set[object]:
     return {name for (name,) in support.sql(shop.cluster, node, "SELECT slot_name FROM pg_replication_slots")}
 
 
+@pytest.mark.differs("compose")  # a volume is deleted
 def test_a_node_is_added_and_removed(shop: Shop) -> None:
     before = shop.start_times()
     add_node(shop, "db-3")
@@ -380,6 +388,7 @@ def test_a_node_is_added_and_removed(shop: Shop) -> None:
     assert not support.processes_in(shop.root / ".haop/local/db-3")
 
 
+@pytest.mark.differs("hosts")  # Patroni's engine has its own `up`
 @pytest.mark.every_engine
 def test_up_changes_owner_and_database(shop: Shop) -> None:
     cluster = shop.cluster
@@ -405,6 +414,7 @@ def test_up_changes_owner_and_database(shop: Shop) -> None:
     shop.edit("haop.toml", r'^(\[database\]\nname =) "\w+"', rf'\1 "{former.database}"')
 
 
+@pytest.mark.differs("hosts")  # Patroni chooses the synchronous standby
 @pytest.mark.every_engine("local")  # independent of the runtime
 def test_up_switches_between_sync_and_async(shop: Shop) -> None:
     for durability, wanted in (("sync", True), ("async", False)):
@@ -429,6 +439,7 @@ def test_up_changes_passwords_of_a_sync_cluster_whose_standby_is_down(shop: Shop
     shop.edit("haop.toml", r'^durability = "\w+"', 'durability = "async"')
 
 
+@pytest.mark.differs("compose")  # the port is a published one
 def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
     old = shop.cluster.project.spec.node("db2").port
     shop.edit("haop.toml", rf"^port = {old}$", f"port = {support.free_ports(1)}")
@@ -437,6 +448,7 @@ def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
     shop.edit("haop.toml", r'^name = "db2"\nport = .*', f'name = "db2"\nport = {old}')
 
 
+@pytest.mark.differs("hosts")  # Patroni's engine has its own restart
 @pytest.mark.core
 @pytest.mark.every_engine("local")  # independent of the runtime
 def test_restart_single_all_and_rolling(shop: Shop) -> None:

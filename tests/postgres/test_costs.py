@@ -37,6 +37,7 @@ def names(programs: list[str]) -> list[str]:
     return [Path(program.split()[0]).name for program in programs]
 
 
+@pytest.mark.differs("compose")  # counts the requests to Docker
 def test_status(shop: Cluster, runtime: str) -> None:
     sample(shop)  # as the guard does
     found = costs.of(shop.project.root, "status")
@@ -48,6 +49,7 @@ def test_status(shop: Cluster, runtime: str) -> None:
     assert len(found.own_modules) <= 170
 
 
+@pytest.mark.differs("compose")  # counts the requests to Docker
 def test_status_starts_no_program_in_the_endpoint(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, endpoint=True)) as cluster:
         sample(cluster)
@@ -58,6 +60,7 @@ def test_status_starts_no_program_in_the_endpoint(folder: Path, runtime: str) ->
     assert "cryptography" not in found.modules
 
 
+@pytest.mark.differs("compose")  # counts the requests to Docker
 def test_switchover(shop: Cluster, runtime: str) -> None:
     old, new, begun = support.primary_of(shop), support.standby_of(shop), SYSTEM_CLOCK.now()
     found = costs.of(shop.project.root, "switchover", "--yes")
@@ -74,6 +77,7 @@ def test_switchover(shop: Cluster, runtime: str) -> None:
     assert len(found.own_modules) <= 170
 
 
+@pytest.mark.differs("compose")  # counts the requests to Docker
 def test_failover(shop: Cluster, runtime: str) -> None:
     shop.runtime.kill(support.primary_of(shop))
     found = costs.of(shop.project.root, "failover", "--yes")

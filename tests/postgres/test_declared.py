@@ -96,6 +96,7 @@ def sql(shop: Cluster, statement: str, database: str = "postgres") -> list[tuple
     return support.sql(shop, support.primary_of(shop), statement, database=database)
 
 
+@pytest.mark.differs("compose", "hosts")  # with init scripts
 @pytest.mark.every_engine
 def test_first_up_creates_isolated_databases_with_their_extensions(shop: Cluster, haop: Haop, runtime: str) -> None:
     assert ask(dsn(shop, haop, "-d", "My-wiki")) == ("user", "My-wiki", False)
@@ -113,6 +114,7 @@ def test_first_up_creates_isolated_databases_with_their_extensions(shop: Cluster
     assert (checked.code, checked.out.count("user can connect to My-wiki")) == (0, 2), checked.out
 
 
+@pytest.mark.differs("compose", "hosts")  # the pooler's container gets the new secrets
 @pytest.mark.every_engine
 def test_up_adds_changes_passwords_and_never_drops(shop: Cluster, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))

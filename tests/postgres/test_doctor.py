@@ -115,6 +115,7 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
+@pytest.mark.differs("compose", "hosts")  # each deployment has checks of its own
 @pytest.mark.core
 @pytest.mark.every_engine
 def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) -> None:
@@ -142,6 +143,7 @@ def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) 
         assert secret not in shown.out + done.out
 
 
+@pytest.mark.differs("compose")  # the secrets are in another folder
 def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: Haop) -> None:
     primary, standby, root = support.primary_of(shop), support.standby_of(shop), shop.project.root
     on_primary = {
@@ -246,6 +248,7 @@ def test_lower_max_connections_on_standby_pauses_replay_and_is_reported(shop: Cl
     restart(shop, standby)
 
 
+@pytest.mark.differs("compose")  # also the restart policy of a fenced container
 def test_stopped_nodes_are_reported_as_not_examined(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)

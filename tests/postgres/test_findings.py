@@ -76,6 +76,7 @@ def test_stopped_primary_is_reported_as_no_primary(shop: Cluster) -> None:
     assert status.observe(shop).health is Health.NO_PRIMARY
 
 
+@pytest.mark.differs("compose", "hosts")  # the state comes from Docker and from etcd
 @pytest.mark.every_engine
 def test_stopped_cluster_is_reported_as_no_primary(shop: Cluster) -> None:
     support.crash(shop)
@@ -83,6 +84,7 @@ def test_stopped_cluster_is_reported_as_no_primary(shop: Cluster) -> None:
     assert (found.message, hint(found)) == ("no node answers", "haop up")
 
 
+@pytest.mark.differs("compose", "hosts")  # the container is frozen
 @pytest.mark.every_engine
 def test_paused_node_is_reported_as_unreachable(shop: Cluster) -> None:
     standby = support.standby_of(shop)
@@ -92,6 +94,7 @@ def test_paused_node_is_reported_as_unreachable(shop: Cluster) -> None:
     assert "resume it: haop up" in hint(found)
 
 
+@pytest.mark.differs("hosts")  # Patroni's engine observes by itself
 @pytest.mark.every_engine
 def test_wrong_password_in_env_is_reported(shop: Cluster) -> None:
     env = shop.project.root / ".env"
@@ -107,6 +110,7 @@ def test_wrong_password_in_env_is_reported(shop: Cluster) -> None:
     assert "haop logs --node db1" in hint(found)
 
 
+@pytest.mark.differs("compose")  # the marker is read from a stopped container
 def test_fenced_node_is_reported_until_rejoin(shop: Cluster) -> None:
     old = support.primary_of(shop)
     shop.runtime.kill(old)
@@ -334,6 +338,7 @@ def test_build_without_tls_is_reported_as_info(shop: Cluster) -> None:
     assert support.sql(shop, "db1", "SHOW listen_addresses") == [("127.0.0.1",)]
 
 
+@pytest.mark.differs("compose")  # the certificates name the services
 def test_clients_and_standbys_use_verified_tls(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, postgres=require(15, runtime))
     with support.running(made) as cluster:

@@ -92,6 +92,7 @@ def assert_converged(cluster: Cluster) -> None:
             assert link.execute("SELECT count(*), sum(id) FROM kept").fetchall() == [(ROWS, ROWS * (ROWS + 1) // 2)]
 
 
+@pytest.mark.differs("compose", cases="cloning_and")  # containers outlive the killed command
 @pytest.mark.parametrize("point", POINTS)
 def test_up_killed_at_a_named_point_is_completed_by_the_next(folder, runtime, point):
     boot, what, converge = POINTS[point]

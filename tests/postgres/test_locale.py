@@ -13,6 +13,7 @@ SELECT to_tsvector('spanish', '¿Vienes mañana?') @@ plainto_tsquery('spanish',
 """
 
 
+@pytest.mark.differs("compose", "hosts")  # the image has its own locales, and Patroni runs initdb
 @pytest.mark.core
 @pytest.mark.every_engine
 def test_search_finds_spanish_and_russian_words(shared):

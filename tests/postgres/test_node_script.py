@@ -23,6 +23,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
 from tests.support import Quiet
+from tests.tiers.versions import OLDEST
 
 
 @pytest.fixture(scope="module")
@@ -252,6 +253,7 @@ def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     shutil.rmtree(hanging)
 
 
+@pytest.mark.differs(OLDEST)  # it reads the output of pg_rewind and pg_waldump
 def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> None:
     with support.running(support.make_project(folder / "shop", postgres=require(major))) as shop:
         ((last,),) = support.sql(shop, "db1", "SELECT pg_logical_emit_message(true, 'test', 'on both')::text")

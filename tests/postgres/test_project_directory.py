@@ -44,6 +44,7 @@ def assert_refused(haop: Haop, folder: Path, command: str, *says: str) -> None:
         assert word in done.err
 
 
+@pytest.mark.differs("compose")  # the containers' mounts name the old folder
 def test_moved_project_directory_is_reported(shop: Cluster, haop: Haop) -> None:
     root = shop.project.root
     moved = root.rename(root.with_name("moved"))
@@ -69,6 +70,7 @@ def test_deleted_state_directory_is_reported(shop: Cluster, haop: Haop) -> None:
     assert haop("-C", str(root), "up").code == 0
 
 
+@pytest.mark.differs("compose")  # the containers' mounts name the first checkout
 def test_second_checkout_is_refused(shop: Cluster, haop: Haop) -> None:
     root = shop.project.root
     second = root.with_name("second")

@@ -80,6 +80,7 @@ def lose_slot(cluster: Cluster, standby: str) -> None:
     wait_until(lambda: support.sql(cluster, primary, lost), deadline=20, waiting_for="the slot to be lost")
 
 
+@pytest.mark.differs("compose")  # the WAL is copied from the volume, and deleted there
 def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
     before = salvaged(shop)
     old, _ = diverge_and_fail_over(shop, "only-the-old-primary-knows-this")
@@ -129,6 +130,7 @@ def test_standby_with_lost_slot_needs_rebuild(shop: Cluster, haop: Haop) -> None
     assert (event.outcome, event.node) == ("done", standby)
 
 
+@pytest.mark.differs("compose")  # ContainerFence.cancel_rebuild
 def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     role = shop.secrets.replication_user
@@ -179,6 +181,7 @@ def start_primary(cluster: Cluster, node: str) -> bool:
     return True
 
 
+@pytest.mark.differs("compose")  # the marker and the restart policy outlive the command
 def test_killed_rebuild_is_completed_by_up(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)")

@@ -73,6 +73,7 @@ def diverged_and_fenced(cluster: Cluster) -> tuple[str, str]:
     return old, new
 
 
+@pytest.mark.differs("compose")  # the reason is read from the container's log
 def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None:
     """The obstacle to pg_rewind is detected before pg_rewind changes anything."""
     old, new = diverged_and_fenced(shop)
@@ -129,6 +130,7 @@ def test_repointed_standby_does_not_report_stale_decision(shop: Cluster) -> None
     assert support.streaming(shop).last_decision(standby) != "follows the primary; no restart was needed"
 
 
+@pytest.mark.differs("compose")  # `up` must not recreate or start a fenced container as it is
 def test_up_rejoins_fenced_standby(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     support.streaming(shop).data.fence(standby)
@@ -197,6 +199,7 @@ def slow_rewind(bindir: Path, folder: Path) -> Path:
     return slow
 
 
+@pytest.mark.differs("compose")  # ContainerData.rejoining
 def test_up_starts_primary_while_former_primary_waits_to_rejoin(shop: Cluster) -> None:
     """Docker keeps restarting the former primary: it is running, but `up` must not wait for it to accept writes."""
     old = support.primary_of(shop)

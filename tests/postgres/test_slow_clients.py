@@ -35,6 +35,7 @@ def test_client_that_stops_reading_gets_its_whole_result_on_every_route(shop):
         assert [1 + sum(1 for _ in stream) for stream in streams] == [ROWS] * 3
 
 
+@pytest.mark.differs("hosts")  # Patroni has its own settings
 @pytest.mark.core
 def test_only_the_timeouts_of_standbys_differ_from_the_defaults_of_postgresql(shop):
     changed = "SELECT name FROM pg_settings WHERE name LIKE '%timeout' AND reset_val <> boot_val"
@@ -42,6 +43,7 @@ def test_only_the_timeouts_of_standbys_differ_from_the_defaults_of_postgresql(sh
         assert link.execute(changed).fetchall() == [("wal_receiver_timeout",)]
 
 
+@pytest.mark.differs("hosts")  # Patroni has its own settings
 @pytest.mark.core
 def test_logical_consumer_has_the_default_timeout_unless_the_operator_sets_one(shop):
     primary = support.primary_of(shop)

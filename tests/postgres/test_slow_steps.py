@@ -116,6 +116,7 @@ def test_clone_that_loses_its_slot_names_the_limit(slow: Cluster) -> None:
             rebuild.result(120)
 
 
+@pytest.mark.differs("compose")  # Docker counts what a container writes
 @pytest.mark.every_engine
 def test_runtime_sees_what_a_checkpoint_writes(shared: Cluster) -> None:
     primary = support.primary_of(shared)

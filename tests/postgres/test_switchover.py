@@ -88,6 +88,7 @@ def assert_nothing_lost(measured: Measurement) -> None:
     assert measured.unexpected == ()
 
 
+@pytest.mark.differs("hosts")  # Patroni switches over
 @pytest.mark.core("local", "compose")
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
@@ -117,6 +118,7 @@ def assert_rolled_back(shop: Cluster, note: Callable[[str, str], None], match: s
     assert_nothing_lost(measured())
 
 
+@pytest.mark.differs("compose")  # the control file is read from a stopped container
 @pytest.mark.core
 def test_candidate_missing_final_wal_is_not_promoted(shop: Cluster) -> None:
     """The candidate's stream is cut after it has caught up."""
@@ -191,6 +193,7 @@ def test_candidate_that_dies_after_promotion_stays_primary(shop: Cluster) -> Non
     assert_nothing_lost(measured())
 
 
+@pytest.mark.differs("compose")  # Docker stops and kills the primary
 def test_switchover_rolls_back_if_primary_does_not_stop(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """A backend that ignores all signals blocks the clean shutdown forever."""
     old = support.primary_of(shop)
@@ -226,6 +229,7 @@ def test_interrupted_switchover_rolls_back_immediately(shop: Cluster) -> None:
     assert_nothing_lost(measured())
 
 
+@pytest.mark.differs("compose")  # the restart policy outlives the command
 def test_killed_switchover_is_resolved_by_up(shop: Cluster, runtime: str) -> None:
     """Simulates SIGKILL: no later step runs, and nothing is rolled back."""
     for moment in moments(runtime, "stopping", "stopped", "fenced", "promoting", "promoted"):
@@ -276,6 +280,7 @@ def test_impossible_switchover_is_refused(shop: Cluster) -> None:
         shop.runtime.resume(old)
 
 
+@pytest.mark.differs("compose")  # the file is read from a volume
 def test_control_file_parser_matches_pg_controldata(shop: Cluster) -> None:
     name = support.standby_of(shop)
     shop.runtime.stop(name)

@@ -20,6 +20,7 @@ from haop.postgres.wal import UnreadableWalError, Wal, WalLayout, crc32c
 from haop.runtimes.local import preflight
 from haop.system.programs import run
 from tests import support
+from tests.tiers.versions import OLDEST
 
 SEGMENT, PAGE = 2**20, 8192
 
@@ -299,6 +300,7 @@ def test_damage_is_found_when_next_segment_starts_within_long_record() -> None:
         assert Wal(reader(wal), layout).end(start) == last
 
 
+@pytest.mark.differs(OLDEST)  # each version has its own format of WAL
 @pytest.mark.parametrize("major", [15, 18])
 def test_crash_while_writing_leaves_no_wal_beyond_end(major: int) -> None:
     """A crash within a multi-page record, while other backends write theirs, does not count as damage."""

@@ -112,6 +112,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         assert rows(project) == [*range(1, 21)]
 
 
+@pytest.mark.differs("compose", cases="db2ddb4")  # containers and volumes of the oldest release
 @pytest.mark.parametrize("commit", RELEASES)
 @pytest.mark.core
 def test_a_running_cluster_is_operated_and_restored(commit, runtime):
@@ -124,6 +125,7 @@ def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
     operate_and_restore(commit, "hosts")
 
 
+@pytest.mark.differs("compose", cases="4fa7e4e")  # a fence that a release left in a volume
 @pytest.mark.parametrize("commit", RELEASES)
 def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(commit, runtime):
     with released(commit) as old, project_of(old, runtime) as project:
@@ -139,6 +141,7 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
+@pytest.mark.differs("compose", cases="4fa7e4e")  # rclone runs in a container
 @pytest.mark.parametrize("commit", LATER)
 def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
     host = "127.0.0.1"

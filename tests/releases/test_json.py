@@ -10,6 +10,7 @@ from tests.releases.versions import CURRENT
 SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
 
 
+@pytest.mark.differs("compose", "hosts")  # each deployment prints keys of its own
 @pytest.mark.every_engine
 @pytest.mark.timeout(1500)
 @pytest.mark.core
