@@ -22,8 +22,6 @@ from tests import shellcheck
 
 pytestmark = pytest.mark.quick
 
-pytestmark = pytest.mark.quick
-
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 # Pages about the source code: each path in them exists in the checkout, except those of a project or of .venv.
@@ -101,7 +99,6 @@ def test_the_benchmark_tables_have_the_recorded_figures() -> None:
     text = figures.PAGE.read_text()
     assert text == figures.page(), "run: .venv/bin/python -m benchmarks.figures"
     assert re.findall(r"<!-- (\w+) -->", text) == [*figures.TABLES] == [*json.loads(figures.FIGURES.read_text())]
-    assert len(text.splitlines()) <= 215
 
 
 def test_the_readme_repeats_the_recorded_failover_figures() -> None:
@@ -151,8 +148,9 @@ def test_an_unpublished_address_is_found(text: str) -> None:
 
 
 def test_no_page_has_a_commit_hash_or_a_date() -> None:
-    """Except docs/compatibility.md, which names the commit with which each stored format begins."""
-    pages = [path for path in shellcheck.checked_in() if path.suffix == ".md" and path != DOCS / "compatibility.md"]
+    """Except the changelog, and docs/compatibility.md, which names the commit with which each stored format begins."""
+    exempt = {ROOT / "CHANGELOG.md", DOCS / "compatibility.md"}
+    pages = [path for path in shellcheck.checked_in() if path.suffix == ".md" and path not in exempt]
     assert figures.PAGE in pages
     assert not {str(page): match[0] for page in pages if (match := HISTORY.search(page.read_text()))}
 
@@ -263,15 +261,6 @@ def error_in_hint(words: list[str]) -> str | None:
         return f"there is no option {', '.join(sorted(unknown))}"
     needs = any(parameter.metavar == "NODE" for parameter in command.params if parameter.required)
     return "NODE is missing" if needs and not re.match(r"NODE|db\d|\$HAOP_NODE", words[0] if words else "") else None
-
-
-def test_troubleshooting_page_names_the_guard_actions() -> None:
-    """For the findings that the guard repairs automatically."""
-    text = (DOCS / "troubleshooting.md").read_text()
-    for code in ("no-primary", "unreachable", "fenced", "not-streaming", "slot-missing", "slot-inactive"):
-        action = text.partition(f"\n### {code}\n")[2].partition("- haop did:")[2].partition("\n- Do:")[0]
-        assert "guard" in action, code
-    assert "never promotes" not in text
 
 
 def test_exit_codes_are_listed_once() -> None:

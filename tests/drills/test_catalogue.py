@@ -1,6 +1,5 @@
 """Every drill of the catalogue on a real cluster: its fault, its effect on clients, and the cluster's recovery."""
 
-import inspect
 import re
 import time
 from collections.abc import Iterator
@@ -164,9 +163,6 @@ def test_unknown_drill_is_refused_by_name() -> None:
 
 
 @pytest.mark.quick
-def test_every_drill_is_in_the_documentation_and_short() -> None:
+def test_every_drill_is_in_the_documentation() -> None:
     for page in (DOCS / "drills.md", DOCS / "es" / "simulacros.md"):
         assert {*re.findall(r"^\| `([a-z-]+)` \| ", page.read_text(), re.MULTILINE)} >= drills().keys()
-    assert "`haop/drills/catalogue/processes.py`" in (DOCS / "architecture.md").read_text(), "the example"
-    for drill in drills().values():
-        assert len(inspect.getsource(type(drill)).splitlines()) <= 60

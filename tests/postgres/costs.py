@@ -52,10 +52,6 @@ class Costs:
     docker_requests: list[str]
     modules: list[str]
 
-    @property
-    def own_modules(self) -> list[str]:
-        return [name for name in self.modules if name.startswith("haop.")]
-
 
 def of(root: Path, *arguments: str) -> Costs:
     """The costs of a command, which must succeed."""

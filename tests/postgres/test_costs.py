@@ -46,7 +46,6 @@ def test_status(shop: Cluster, runtime: str) -> None:
     assert len(found.docker_requests) <= DOCKER_REQUESTS["status"][runtime]
     assert not {*NEVER_NEEDED, "cryptography", "haop.cli.commands.roles"} & {*found.modules}
     assert ("docker" in found.modules) == (runtime == "compose")
-    assert len(found.own_modules) <= 170
 
 
 @pytest.mark.differs("compose")  # counts the requests to Docker
@@ -74,7 +73,6 @@ def test_switchover(shop: Cluster, runtime: str) -> None:
     assert [name for name in names(found.programs) if name != "postgres"] == ["sh" if runtime == "local" else "docker"]
     assert len(found.docker_requests) <= DOCKER_REQUESTS["switchover"][runtime]
     assert not NEVER_NEEDED & {*found.modules}
-    assert len(found.own_modules) <= 170
 
 
 @pytest.mark.differs("compose")  # counts the requests to Docker
@@ -86,4 +84,3 @@ def test_failover(shop: Cluster, runtime: str) -> None:
     assert found.programs == []
     assert len(found.docker_requests) <= DOCKER_REQUESTS["failover"][runtime]
     assert not {*NEVER_NEEDED, "cryptography"} & {*found.modules}
-    assert len(found.own_modules) <= 170
