@@ -19,8 +19,8 @@ from haop.pooler.config import Pooler
 from haop.project import Project, load, rendering
 from haop.system.files import shipped, sources
 from haop.web.config import Redis
+from tests import checkout
 
-ROOT = Path(__file__).parent.parent
 TEMPLATES = shipped("templates")
 SIDECARS = (Archive(repository="/mnt/backups"), Offsite(store="bucket"), Pooler(), Redis(), Monitoring())
 
@@ -73,20 +73,13 @@ def unrendered(names: Collection[str]) -> set[str]:
     return {str(path.relative_to(TEMPLATES)) for path in TEMPLATES.rglob("*.sh*") if path not in seen}
 
 
-def checked_in() -> list[Path]:
-    """The files that git tracks, and untracked files that it does not ignore."""
-    argv = ("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-    names = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split("\0")
-    return [ROOT / name for name in names if (ROOT / name).is_file()]
-
-
 def is_script(path: Path) -> bool:
     """Whether the file is a shell script, by its suffix or else its shebang."""
     return path.suffix == ".sh" or (not path.suffix and bool(re.match(rb"#!.*\b(ba)?sh\b", path.read_bytes())))
 
 
 def main() -> int:
-    files = checked_in()
+    files = checkout.files()
     hadolint = Path(sys.executable).parent / "hadolint"
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(2) as pool:
         scripts = rendered(Path(folder))

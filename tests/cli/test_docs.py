@@ -18,7 +18,7 @@ import typer.main
 
 from benchmarks import figures
 from haop.cli.app import app
-from tests import shellcheck
+from tests import checkout, shellcheck
 
 pytestmark = pytest.mark.quick
 
@@ -134,7 +134,7 @@ def test_a_translation_follows_the_current_english_page(name: str) -> None:
 
 def test_no_file_names_an_unpublished_address_or_package() -> None:
     # tests/releases has what earlier releases wrote.
-    files = [path for path in shellcheck.checked_in() if path != Path(__file__) and "releases" not in path.parts]
+    files = [path for path in checkout.files() if path != Path(__file__) and "releases" not in path.parts]
     assert ROOT / "templates" / "monitoring" / "monitoring.sh.j2" in files
     found = {str(path): match[0] for path in files if (match := UNPUBLISHED.search(path.read_text(errors="replace")))}
     assert not found
@@ -150,7 +150,7 @@ def test_an_unpublished_address_is_found(text: str) -> None:
 def test_no_page_has_a_commit_hash_or_a_date() -> None:
     """Except the changelog, and docs/compatibility.md, which names the commit with which each stored format begins."""
     exempt = {ROOT / "CHANGELOG.md", DOCS / "compatibility.md"}
-    pages = [path for path in shellcheck.checked_in() if path.suffix == ".md" and path not in exempt]
+    pages = [path for path in checkout.files() if path.suffix == ".md" and path not in exempt]
     assert figures.PAGE in pages
     assert not {str(page): match[0] for page in pages if (match := HISTORY.search(page.read_text()))}
 

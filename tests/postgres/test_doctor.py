@@ -6,6 +6,7 @@ Each test on the shared pair breaks many things at once, because an examination 
 import json
 import os
 import re
+import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -286,6 +287,7 @@ def git(root: Path, *arguments: str) -> None:
 
 
 @pytest.mark.quick
+@pytest.mark.skipif(not shutil.which("git"), reason="git is not on this machine")
 def test_secrets_missing_from_gitignore_are_found_and_fixed(folder: Path, haop: Haop) -> None:
     cluster = support.make_project(folder / "shop")
     root = cluster.project.root

@@ -16,11 +16,11 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.project import load
-from tests import support
+from tests import checkout, support
 from tests.conftest import REQUIRED
 from tests.findings import backup_disk
 
-CHECKOUT = Path(__file__).parents[2]
+CHECKOUT = checkout.ROOT
 RELEASES = {"db2ddb4": "0.1.0", "53670ee": "0.1.0", "4fa7e4e": "0.2.0"}
 FIRST, SECOND, *_ = RELEASES
 LATER = [commit for commit in RELEASES if commit != FIRST]  # these have backups, and clusters over hosts
@@ -74,9 +74,7 @@ def released(commit: str) -> Iterator[Version]:
 
     PYTHONPATH alone would not do: a release starts its guard with `sys.executable` and a clean environment.
     """
-    try:
-        archive = subprocess.run(("git", "-C", CHECKOUT, "archive", commit), capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+    if not (archive := checkout.git("archive", commit)):
         (pytest.fail if REQUIRED else pytest.skip)(f"needs git and a clone with its history: no commit {commit}")
     with support.folder() as folder:
         root, environment = folder / "source", folder / "venv"

@@ -16,7 +16,7 @@ import pytest
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.lsn import Lsn
 from haop.system.waiting import wait_until
-from tests import support
+from tests import checkout, support
 from tests.conftest import SOAK
 from tests.soak import invariants
 from tests.soak.client import BULK_ROWS
@@ -28,7 +28,6 @@ from tests.soak.stage import Stage
 RESULTS = Path(os.environ.get("HAOP_SOAK_RESULTS", "soak.jsonl"))
 _WANTED = os.environ.get("HAOP_SOAK_HISTORY", "")
 _SHRINKS = int(os.environ.get("HAOP_SOAK_SHRINKS", "6" if SOAK and not _WANTED else "0"))
-_ROOT = Path(__file__).parents[2]
 
 Place = Callable[[History, Path], AbstractContextManager[Stage]]  # starts a history's cluster in a folder
 
@@ -197,7 +196,7 @@ class _Run:
         endpoints = {name: cluster.runtime.endpoint(name) for name in self._stage.names}
         config = {"addresses": {name: (each.host, each.port) for name, each in endpoints.items()}, "login": login}
         argv = (sys.executable, "-m", "tests.soak.client", role, str(path))
-        with subprocess.Popen(argv, stdin=subprocess.PIPE, text=True, cwd=_ROOT) as process:
+        with subprocess.Popen(argv, stdin=subprocess.PIPE, text=True, cwd=checkout.ROOT) as process:
             assert process.stdin
             process.stdin.write(json.dumps(config) + "\n")
             process.stdin.flush()
@@ -272,5 +271,4 @@ def _lines(path: Path) -> list[dict[str, Any]]:
 
 
 def _commit() -> str:
-    argv = ("git", "describe", "--always", "--dirty")
-    return subprocess.run(argv, cwd=_ROOT, capture_output=True, text=True, check=False).stdout.strip()
+    return checkout.git_text("describe", "--always", "--dirty").strip()
