@@ -16,6 +16,7 @@ from tests.django.conftest import restore_health
 from tests.django.load import clients
 from tests.django.serving import Served, served
 
+CONNECT_TIMEOUT = 2  # the default of the kit, in seconds
 CONNECTION_MODES: dict[str, dict[str, Any]] = {
     "persistent": {},
     "new for each request": {"databases": {"CONN_MAX_AGE": 0}},
@@ -122,11 +123,11 @@ def test_hanging_server_costs_one_timeout_not_one_per_request(plain: Cluster) ->
         first = site.browser().get("/")
         assert (first.status, first.json["node"], first.json["read_only"]) == (200, new, True)
         assert first.seconds < 20
-        begun = time.monotonic()
-        for _ in range(20):
-            assert site.browser().get("/").json["node"] == new
-            assert site.browser().post("/add").status == 503
-        assert time.monotonic() - begun < first.seconds + 5
+        reads, writes = zip(*((site.browser().get("/"), site.browser().post("/add")) for _ in range(20)), strict=True)
+        assert {answer.json["node"] for answer in reads} == {new}
+        assert {answer.status for answer in writes} == {503}
+        timeouts = [answer for answer in (*reads, *writes) if answer.seconds >= CONNECT_TIMEOUT]
+        assert len(timeouts) <= 3, "each route may find out for itself"
         assert site.browser().get("/report").json["node"] == new
         assert_no_thread_blocks(site)
         plain.runtime.resume(old)

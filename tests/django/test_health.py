@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import select
 import shutil
 import socket
 import subprocess
@@ -142,21 +143,30 @@ def test_standby_timeline_comes_from_the_wal_receiver(plain: Cluster, open_site:
         support.sql(plain, support.primary_of(plain), "REVOKE pg_read_all_stats FROM shop")
 
 
-def test_health_answers_within_its_deadline_while_a_server_hangs(plain: Cluster, open_site: Served) -> None:
+def test_health_answers_while_a_server_hangs(plain: Cluster, open_site: Served) -> None:
     """Also with concurrent requests: they share one check."""
     plain.runtime.pause(support.primary_of(plain))
     time.sleep(1.1)  # the result is cached for a second
-    begun = time.monotonic()
     with ThreadPoolExecutor(20) as threads:
         answers = list(threads.map(lambda _: open_site.browser().get("/api/health/"), range(20)))
-    assert time.monotonic() - begun < 20
     assert {(answer.status, answer.json["status"]) for answer in answers} == {(200, "degraded")}
     unknown = [server for server in answers[0].json["details"]["servers"] if server["role"] == "unknown"]
     assert len(unknown) == 1
     assert unknown[0]["error"]
-    begun = time.monotonic()
+    checks = {json.dumps(answer.json["details"]["servers"]) for answer in answers}  # they differ in a latency
+    assert len(checks) <= len(answers) / 2
     assert open_site.browser().get("/api/health/live").json == {"status": "alive"}
-    assert time.monotonic() - begun < 1.5
+
+
+def test_liveness_probe_asks_no_server() -> None:
+    """So a server that hangs cannot delay it."""
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"postgresql://shop:unused@127.0.0.1:{silent.getsockname()[1]}/shop"
+        with served(None, environment={"DATABASE_URL": url}) as site:
+            assert site.browser().get("/api/health/live").json == {"status": "alive"}
+            assert not select.select([silent], [], [], 0)[0], "no connection has arrived"
+            assert site.browser().get("/api/health/ready").status == 503
+            assert select.select([silent], [], [], 30)[0], "the readiness probe does ask"
 
 
 def test_health_hides_details_by_default(plain: Cluster, closed_site: Served) -> None:

@@ -245,10 +245,10 @@ def codes(cluster: Cluster) -> set[str]:
 @pytest.mark.quick
 def test_problem_expires_unless_reported_again() -> None:
     problems = Problems()
-    assert problems.report("db1", "it is gone", ttl=0.2)
-    assert not problems.report("db1", "it is gone", ttl=0.2), "logged at intervals"
+    assert problems.report("db1", "it is gone", ttl=3600)
     problems.report("db2", "it is gone", ttl=3600)
     assert problems.current() == ["db1: it is gone", "db2: it is gone"]
+    assert not problems.report("db1", "it is gone", ttl=0.2), "logged at intervals"
     wait_until(lambda: problems.current() == ["db2: it is gone"], deadline=10, waiting_for="the problem to expire")
     problems.clear("db2")
     assert not problems.current()

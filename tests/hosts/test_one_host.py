@@ -32,8 +32,6 @@ from tests import support
 from tests.conftest import Haop, require_compose
 from tests.hosts.support import doctor_findings
 
-WRITE_GAP = "longest_write_gap_seconds"
-
 
 @pytest.fixture(scope="module")
 def shop() -> Iterator[Cluster]:
@@ -117,7 +115,7 @@ def test_a_switchover_moves_the_primary(haop: Haop, shop: Cluster) -> None:
 def test_killed_primary_fails_over_before_its_lease_expires(haop: Haop, shop: Cluster) -> None:
     """This cluster is asynchronous, and Patroni salvages no WAL. `test_catalogue.py` shows that sync loses nothing."""
     old, config = support.primary_of(shop), shop.project.root / "haop.toml"
-    before = config.read_text()
+    before, deleted = config.read_text(), deleted_leader_keys(shop)
     config.write_text(before.replace("lost_writes = 0 ", "lost_writes = 1000 "))
     try:
         done = haop("-C", str(shop.project.root), "drill", "run", "kill", "--yes", "--json")
@@ -127,7 +125,12 @@ def test_killed_primary_fails_over_before_its_lease_expires(haop: Haop, shop: Cl
     report = json.loads(done.out)
     assert (done.code, report["reasons"]) == (0, [])
     assert (report["old_primary"], report["promoted_by"]) == (old, "patroni")
-    assert report[WRITE_GAP] < 13, "Patroni alone waits for at least 15 s"
+    assert deleted_leader_keys(shop) == deleted + 1, "the watcher can delete only a key that has not expired"
+
+
+def deleted_leader_keys(cluster: Cluster) -> int:
+    watchers = [name for name in cluster.services() if name.startswith("watch-")]
+    return sum("its key is deleted" in line.message for line in cluster.runtime.logs(watchers))
 
 
 def test_a_rolling_restart_ends_healthy(haop: Haop, shop: Cluster) -> None:

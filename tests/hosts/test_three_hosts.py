@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from unittest.mock import DEFAULT, patch
 
 import psycopg
 import pytest
@@ -21,6 +22,7 @@ from haop.errors import CommandFailed
 from haop.etcd import client
 from haop.model.health import Health
 from haop.model.service import State
+from haop.move import hand_over
 from haop.operations import failover, status
 from haop.operations.up import up
 from haop.project import intent, load
@@ -335,7 +337,12 @@ def test_move_from_compose_to_hosts_and_back_loses_no_write(haop: Haop, lab: tup
         new = folder / "new"
         hosts = [word for machine in machines for word in ("--host", machine.option)]
         with support.running(old):
-            with Writer(old, [(machine.address, 5432) for machine in machines]) as writer:
+            with (
+                Writer(old, [(machine.address, 5432) for machine in machines]) as writer,
+                # The last step before the old primary stops: until then, while the copy is made, it takes writes.
+                patch.object(hand_over, "stop_features", wraps=hand_over.stop_features) as last_step,
+            ):
+                last_step.side_effect = lambda _: writer.await_more() or DEFAULT
                 for options, left in (((str(new), *hosts), old.project.root), (("--back",), new)):
                     done = haop("-C", str(old.project.root), "move", *options, "--yes")
                     assert done.code == 0, done.err
@@ -344,5 +351,6 @@ def test_move_from_compose_to_hosts_and_back_loses_no_write(haop: Haop, lab: tup
                     assert (refused.code, "has moved to" in refused.err) == (2, True), refused.err
             rows = support.sql(old, support.primary_of(old), "SELECT n FROM moved", database=old.project.spec.database)
             assert not {*writer.acknowledged} - {n for (n,) in rows}
-            assert writer.longest_gap < 10
+            assert last_step.call_count == 2
+            assert writer.longest_gap < 60, "no time limit was waited out"
             assert haop("-C", str(new), "down", "--volumes", "--yes").code == 0

@@ -2,19 +2,23 @@
 
 import json
 import re
+import subprocess
+import threading
 import time
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
+from unittest.mock import patch
 
-import psutil
+import psycopg
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
-from haop.guard import process as guarding
 from haop.monitoring.metrics import METRICS, ROWS
+from haop.monitoring.server import Pages
+from haop.monitoring.snapshot import Sampler
 from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until
@@ -65,7 +69,7 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
 @pytest.mark.core
 @pytest.mark.differs(15)  # other statistics views
 @pytest.mark.differs("compose")
-def test_scrape_has_every_metric_and_needs_little_cpu(runtime: str, major: int) -> None:
+def test_scrape_has_every_metric_and_is_cheap(runtime: str, major: int) -> None:
     with cluster_with_all_metrics(runtime, major) as shop:
         assert_every_metric_has_a_series(shop)
         assert_every_expression_has_a_series(shop)
@@ -120,14 +124,18 @@ def assert_every_expression_has_a_series(shop: Cluster) -> None:
 
 
 def assert_scrape_is_cheap(shop: Cluster) -> None:
-    """On an idle machine a scrape takes a fifth of this limit."""
-    running = guarding.running_guard(shop.project)
-    assert running
-    children = psutil.Process(running.pid).children(recursive=True)
-    process = next(each for each in children if "haop.cli.monitoring_process" in each.cmdline())
-    before = sum(process.cpu_times()[:2])
-    for _ in range(50):
-        scraped(shop)
-    seconds = (sum(process.cpu_times()[:2]) - before) / 50
-    print(f"{1000 * seconds:.1f} ms of CPU a scrape")
-    assert seconds < 0.1
+    """A scrape uses the sessions that it has, starts no program, and leaves the slow metrics to the background."""
+    refreshers: list[threading.Thread] = []
+    with closing(Sampler(shop)) as sampler:
+        sampler.refresh_slow_metrics()
+        pages = Pages(sampler)
+        with (
+            patch.object(sampler, "refresh_slow_metrics", lambda *_: refreshers.append(threading.current_thread())),
+            patch.object(psycopg.Connection, "connect", wraps=psycopg.Connection.connect) as logins,
+            patch.object(subprocess, "Popen", wraps=subprocess.Popen) as programs,
+        ):
+            for _ in range(50):
+                pages.page("/metrics")
+    assert 0 < logins.call_count < 10, "one for each node, and another after a late answer"
+    assert not programs.called
+    assert threading.current_thread() not in refreshers

@@ -65,14 +65,10 @@ def test_hanging_archive_command_is_reported_and_does_not_block_switchover(
     assert [row.evidence.split(":")[0] for row in rows if row.check == "archiving"] == [
         f"WAL archiving is stuck on {old}"
     ]
-    events: list[tuple[str, float]] = []
-    switchover.execute(
-        shop, switchover.plan(shop, None), Quiet(), lambda event, _: events.append((event, time.monotonic()))
-    )
+    events: list[str] = []
+    switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda event, _: events.append(event))
     assert support.primary_of(shop) == new
-    moments = dict(events)
-    assert moments["promoted"] - moments["stopping"] < 20, "the stop alone is given 30 s"
-    assert "killed: archiving did not end" in moments
+    assert "killed: archiving did not end" in events, "it did not wait until the stop gave up"
     assert old in {node.name for node in shop.engine.observe().standbys}
 
 

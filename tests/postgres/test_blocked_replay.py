@@ -253,23 +253,28 @@ def findings_of(cluster: Cluster, node: str) -> dict[str, str]:
 def test_delayed_standby_does_not_block_commands(folder: Path, runtime: str, haop: Haop) -> None:
     """A delayed standby requests WAL from the new primary only after it has replayed its own, here in an hour."""
     late = "replay is delayed by 1h (recovery_min_apply_delay)"
+
+    def without_waiting(*arguments: str) -> support.CommandResult:
+        begun = time.monotonic()
+        done = haop("-C", "shop", *arguments)
+        assert time.monotonic() - begun < 60, "the shortest wait for a standby is that long"
+        return done
+
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
         delay(cluster, "db3", "1h")
         write_delayed_commit(cluster, "db3")
         assert findings_of(cluster, "db3") == {"delayed": f"db3 is streaming, but {late}"}
         cluster.runtime.kill("db1")
-        begun = time.monotonic()
-        done = haop("-C", "shop", "failover", "--yes")
+        done = without_waiting("failover", "--yes")
         assert done.code == 0, done.err
         assert done.out.startswith("db2 is primary")
         assert f"db3 is not streaming yet: {late}" in " ".join(done.err.split())
         assert findings_of(cluster, "db3").keys() == {"not-streaming"}
         assert late in findings_of(cluster, "db3")["not-streaming"]
         assert start_rejoin(support.streaming(cluster), "db3", rebuild=True) is None, "the guard has nothing to do"
-        assert haop("-C", "shop", "rejoin", "db1", "--yes").code == 0
-        assert haop("-C", "shop", "up").code == 3  # degraded, not failed: one standby is not streaming
-        assert haop("-C", "shop", "restart", "db3").code == 3
-        assert time.monotonic() - begun < 60
+        assert without_waiting("rejoin", "db1", "--yes").code == 0
+        assert without_waiting("up").code == 3  # degraded, not failed: one standby is not streaming
+        assert without_waiting("restart", "db3").code == 3
         delay(cluster, "db3", "0")
         support.await_health(cluster)
         delay(cluster, "db3", "1h")

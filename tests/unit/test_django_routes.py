@@ -126,13 +126,17 @@ def test_route_without_a_primary_fails_fast_and_recovers() -> None:
     servers, (writes, changes) = FakeServers(db1=GONE, db2=STANDBY), route(READ_WRITE)
     with pytest.raises(RouteDown, match=r"no primary: db1:5432: .*Connection refused; db2:5432: .*read-only"):
         writes.connect(servers.open)
-    before = len([session for _, session in servers.asked if session == READ_WRITE])
-    begun = time.monotonic()
+    askers: list[threading.Thread] = []
+
+    def open_(place: Mapping[str, str]) -> Link:
+        askers.append(threading.current_thread())
+        return servers.open(place)
+
+    assert [each for each in servers.asked if each[1] == READ_WRITE][:2] == [("db1", READ_WRITE), ("db2", READ_WRITE)]
     for _ in range(100):
         with pytest.raises(RouteDown):
-            writes.connect(servers.open)
-    assert time.monotonic() - begun < 5, "no attempt is made"
-    assert before == 2
+            writes.connect(open_)
+    assert threading.current_thread() not in askers, "only the background makes attempts"
     servers.db2 = PRIMARY
     wait_until(lambda: writes.down is None, deadline=10, waiting_for="the background to find the primary")
     assert writes.connect(servers.open).host == "db2"

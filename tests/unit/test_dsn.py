@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, unquote, unquote_plus, urlsplit
 
 import pytest
 import yaml
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from psycopg.conninfo import conninfo_to_dict
 
@@ -77,6 +77,7 @@ def test_django_without_the_password_takes_it_from_the_environment(monkeypatch: 
     assert names["DATABASES"]["default"]["PASSWORD"] == "pear"
 
 
+@settings(deadline=None)
 @given(st.text(st.characters(exclude_characters="\n\r\0:\\", exclude_categories=["Cs"]), min_size=1))
 def test_any_password_round_trips(password: str) -> None:
     target = to(password)

@@ -33,6 +33,7 @@ class Orphans(FakeClock):
         return True
 
     def sleep(self, seconds: float) -> None:
+        assert {*self.living} <= {*self.killed}, "those without a signal would use all CPU time during the wait"
         super().sleep(seconds)
         self.living.pop(0)
 

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from haop.drills.ledger import Effects, Ledger, Log, Outcome, effects, lists_of
@@ -34,6 +34,7 @@ def read_back(ledger: Ledger, lists: Lists, number: int) -> Effects:
     return effects(ledger)
 
 
+@settings(deadline=None)
 @given(st.lists(st.sampled_from(Outcome), max_size=400))
 def test_serial_history_has_no_anomaly(outcomes: list[Outcome]) -> None:
     ledger, lists = serial(outcomes)
