@@ -7,13 +7,15 @@ import subprocess
 import sys
 import sysconfig
 import venv
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import chdir, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
+from haop.cli.app import app
 from haop.cluster import Cluster
 from haop.project import load
 from tests import checkout, support
@@ -36,10 +38,14 @@ class Version:
 
     def run(self, project: Path, *arguments: str, code: int | None = 0, stdin: str = "") -> support.CommandResult:
         """Run a haop command and assert its exit code; None allows any."""
+        done = self._haop(project, arguments, stdin)
+        report = f"haop {' '.join(arguments)} ({self.name}) exited {done.code}\n{done.out}{done.err}"
+        assert code in {None, done.code}, report
+        assert "Traceback" not in done.err, report
+        return done
+
+    def _haop(self, project: Path, arguments: Sequence[str], stdin: str) -> support.CommandResult:
         done = self._python("-m", "haop", *arguments, cwd=project, stdin=stdin)
-        report = f"haop {' '.join(arguments)} ({self.name}) exited {done.returncode}\n{done.stdout}{done.stderr}"
-        assert code in {None, done.returncode}, report
-        assert "Traceback" not in done.stderr, report
         return support.CommandResult(done.returncode, done.stdout, done.stderr)
 
     def json(self, project: Path, *arguments: str, code: int = 0):
@@ -53,6 +59,7 @@ class Version:
 
     def _python(self, *arguments: str, cwd: Path, stdin: str = "") -> subprocess.CompletedProcess:
         environment = {**os.environ, "PYTHONPATH": str(self.root)}  # an inherited one could name another haop
+        environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or each command of a release would compile it again
         return subprocess.run(
             (self.python, "-P", *arguments),
             cwd=cwd,
@@ -65,7 +72,18 @@ class Version:
         )
 
 
-CURRENT = Version("this checkout", CHECKOUT, sys.executable)
+class _Checkout(Version):
+    """Runs commands in this process: starting Python would take more CPU time than most of them do."""
+
+    def _haop(self, project: Path, arguments: Sequence[str], stdin: str) -> support.CommandResult:
+        if arguments[0] == "psql":  # it writes to the process's own descriptors
+            return super()._haop(project, arguments, stdin)
+        with chdir(project):
+            done = CliRunner().invoke(app, arguments, input=stdin, catch_exceptions=False)
+        return support.CommandResult(done.exit_code, done.stdout, done.stderr)
+
+
+CURRENT = _Checkout("this checkout", CHECKOUT, sys.executable)
 
 
 @contextmanager
