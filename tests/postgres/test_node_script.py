@@ -21,15 +21,9 @@ from haop.operations.up import up
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, require
+from tests.conftest import Haop, only_local, require
 from tests.support import Quiet
 from tests.tiers.versions import OLDEST
-
-
-@pytest.fixture(scope="module")
-def runtime() -> str:
-    """Makes `shared` use the local runtime."""
-    return "local"
 
 
 @pytest.fixture
@@ -91,6 +85,7 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
+@only_local
 def test_concurrent_starts_start_node_once(shop: Cluster) -> None:
     node = support.standby_of(shop)
     shop.runtime.stop(node)
@@ -102,6 +97,7 @@ def test_concurrent_starts_start_node_once(shop: Cluster) -> None:
 
 
 @pytest.mark.core("user")
+@only_local
 def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
     initialised = (home(shop, "db1") / "log").read_text().count("haop: initialise: ")
     assert initialised == 1
@@ -124,6 +120,7 @@ def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
     assert (home(shop, "db1") / "log").read_text().count("haop: initialise: ") == 1
 
 
+@only_local
 def test_interrupted_clone_is_cleaned_up_by_next_clone(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -136,6 +133,7 @@ def test_interrupted_clone_is_cleaned_up_by_next_clone(shop: Cluster) -> None:
     assert not (home(shop, standby) / "data" / "left-over").exists()
 
 
+@only_local
 def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 40000)")
@@ -158,6 +156,7 @@ def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
 
 
 @pytest.mark.core("user")
+@only_local
 def test_unknown_files_in_data_directory_are_refused_and_kept(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -169,6 +168,7 @@ def test_unknown_files_in_data_directory_are_refused_and_kept(shop: Cluster) -> 
     shutil.rmtree(data)
 
 
+@only_local
 def test_standby_follows_current_or_last_known_primary(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -181,6 +181,7 @@ def test_standby_follows_current_or_last_known_primary(shop: Cluster) -> None:
     await_streaming(shop, standby)
 
 
+@only_local
 def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     conf = shop.project.stack / "postgresql.conf"
@@ -213,6 +214,7 @@ def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
     conf.write_text(rendered)
 
 
+@only_local
 def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -227,6 +229,7 @@ def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
     support.delete_data(shop, standby)
 
 
+@only_local
 def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -270,6 +273,7 @@ def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> N
         assert "WAL that only db1 had" in rejoin.rejoin(shop, "db1", ignore_event)
 
 
+@only_local
 def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """`sync` is faked, because a real disk cannot be made to fail on demand."""
     old, failing = support.primary_of(shop), shop.project.state / "failing"
@@ -288,6 +292,7 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
     support.delete_data(shop, old)
 
 
+@only_local
 def test_switchover_does_not_flush_the_whole_disk(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy disk that takes seconds. `sync` is faked, so that only single files can be flushed."""
     old, failing = support.primary_of(shop), shop.project.state / "no-syncfs"
@@ -301,6 +306,7 @@ def test_switchover_does_not_flush_the_whole_disk(shop: Cluster, monkeypatch: py
 
 @pytest.mark.core
 @pytest.mark.parametrize("how", ["by itself", "by up"])
+@only_local
 def test_unfenced_old_primary_becomes_standby(shop: Cluster, how: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -364,6 +370,7 @@ def test_node_refuses_to_choose_between_two_primaries_on_one_timeline(folder: Pa
         assert (home(cluster, "db1") / "data" / "PG_VERSION").exists()
 
 
+@only_local
 def test_fence_marker_is_outside_data_directory_and_not_cloned(shop: Cluster) -> None:
     old, new = fail_over(shop)
     marker = home(shop, old) / "data.fence"
@@ -386,6 +393,7 @@ def foreign_data(cluster: Cluster, node: str, maker: Cluster) -> None:
     run((*argv, str(home(cluster, node) / "data")), run_as=support.local(cluster).run_as, cwd=Path("/"))
 
 
+@only_local
 def test_data_of_another_cluster_is_refused_by_the_script_and_by_up(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     foreign_data(shop, standby, shop)
