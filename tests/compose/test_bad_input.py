@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from haop.cluster import Cluster
+from haop.model.health import Health
 from haop.model.service import State
 from tests import support
 from tests.cli.test_bad_input import Refusals, edit, snapshot
@@ -34,6 +35,22 @@ def shop(folder: Path) -> Iterator[Cluster]:
     stacks.render_files(made)
     with stacks.cleaned_up(made):
         yield made
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[Cluster]:
+    with support.folder() as folder, stacks.up_and_running(folder / "shop") as cluster:
+        support.sql(cluster, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
+        yield cluster
+
+
+@pytest.fixture
+def live(shared: Cluster) -> Iterator[Cluster]:
+    """A running pair, healthy and with the same haop.toml before and after each test."""
+    before = config(shared).read_text()
+    yield shared
+    config(shared).write_text(before)
+    assert stacks.up(shared).health is Health.HEALTHY
 
 
 def config(cluster: Cluster) -> Path:
@@ -261,17 +278,17 @@ def test_a_volume_of_another_cluster(folder: Path, haop: Haop) -> None:
     [("up",), ("down",), ("down", "--volumes", "--yes")],
     ids=["up", "down", "down-volumes"],
 )
-def test_another_folder_with_the_same_name(refused: Refusals, folder: Path, command: tuple[str, ...]) -> None:
-    with stacks.up_and_running(folder / "one") as one:
-        support.sql(one, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
-        name, before = one.project.spec.name, stacks.start_times(one)
-        two = support.make_project(folder / "two", runtime="compose")
-        edit(config(two), "^name = .*", f'name = "{name}"')
-        stacks.render_files(stacks.loaded(two.project.root))
-        says = (f"a Compose project named {name} already exists, from {folder}/one/stack",)
-        refused("-C", "two", *command, says=says)
-        assert stacks.start_times(one) == before
-        assert support.sql(one, "db2", "SELECT answer FROM kept") == [(42,)]
+def test_another_folder_with_the_same_name(
+    refused: Refusals, folder: Path, live: Cluster, command: tuple[str, ...]
+) -> None:
+    name, root = live.project.spec.name, live.project.root
+    before = stacks.start_times(live), snapshot(root)
+    two = support.make_project(folder / "two", runtime="compose")
+    edit(config(two), "^name = .*", f'name = "{name}"')
+    stacks.render_files(stacks.loaded(two.project.root))
+    refused("-C", "two", *command, says=(f"a Compose project named {name} already exists, from {root}/stack",))
+    assert (stacks.start_times(live), snapshot(root)) == before
+    assert support.sql(live, "db2", "SELECT answer FROM kept") == [(42,)]
 
 
 def test_hand_edited_stack_file_is_kept(refused: Refusals, shop: Cluster) -> None:
@@ -322,12 +339,6 @@ def test_password_in_env_does_not_match_the_volumes(haop: Haop, folder: Path) ->
 # --- Failures that status reports and up repairs
 
 
-@pytest.fixture
-def live(folder: Path) -> Iterator[Cluster]:
-    with stacks.up_and_running(folder / "shop") as cluster:
-        yield cluster
-
-
 def test_missing_image_stops_no_running_container(live: Cluster, haop: Haop) -> None:
     root = live.project.root
     edit(root / "haop.toml", r"^# image = .*", 'image = "nonexistent-haop-image:1"')
@@ -339,20 +350,20 @@ def test_missing_image_stops_no_running_container(live: Cluster, haop: Haop) -> 
 
 @pytest.mark.parametrize("which", ["both", "replication", "apps"])
 def test_disconnected_node_is_reported_and_reconnected_by_up(live: Cluster, haop: Haop, which: str) -> None:
-    name = live.project.spec.name
+    name, root = live.project.spec.name, str(live.project.root)
     networks = {"replication": [f"{name}-replication"], "apps": [name], "both": [name, f"{name}-replication"]}[which]
     for network in networks:
         stacks.docker("network", "disconnect", network, stacks.container(live, "db2"))
-    output = haop("-C", "shop", "status")
+    output = haop("-C", root, "status")
     assert output.code == 3
     assert "disconnected from the network" in output.out
     for network in networks:
         assert network in output.out.partition("disconnected from the network")[2]
     before = stacks.start_times(live)
-    done = haop("-C", "shop", "up")
+    done = haop("-C", root, "up")
     assert done.code == 0, done.err
     assert stacks.start_times(live) == before
-    assert haop("-C", "shop", "status").code == 0
+    assert haop("-C", root, "status").code == 0
     for known in ("db2", "db2.replication"):
         assert stacks.execute(live, "db1", f"getent hosts {known}")
 

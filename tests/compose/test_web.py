@@ -2,7 +2,7 @@
 
 import json
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -67,6 +67,19 @@ def add_to_env(cluster: Cluster, line: str) -> None:
         file.write(f"{line}\n")
 
 
+@pytest.fixture(scope="module")
+def shop() -> Iterator[Cluster]:
+    """A pair without Redis, and an application with custom variables. Each test leaves it healthy; roles may move."""
+    lines = ("[web.environment]", 'GREETING = "${HELLO}, world"', 'PRICE = "$$5"', "DEBUG = false")
+
+    def change(made: Cluster) -> Cluster:
+        add_to_env(made, "HELLO=good morning")
+        return with_web(*lines)(made)
+
+    with support.folder() as folder, stacks.up_and_running(folder / "shop", change) as cluster:
+        yield cluster
+
+
 # --- Secrets in files
 
 
@@ -87,29 +100,28 @@ def test_application_gets_passwords_from_files_not_environment(folder: Path) -> 
         assert environment(cluster)["PORT"] == "8000"
 
 
-def test_application_without_redis_has_no_redis_url(folder: Path) -> None:
-    with stacks.up_and_running(folder / "shop", with_web()) as cluster:
-        found = await_answer(cluster)
-        assert found["write"] == ["db1", "read-write", None]
-        assert found["redis"] is None
-        assert "REDIS_URL" not in found["environment"]
+def test_application_without_redis_has_no_redis_url(shop: Cluster) -> None:
+    found = await_answer(shop)
+    assert found["write"] == [support.primary_of(shop), "read-write", None]
+    assert found["redis"] is None
+    assert "REDIS_URL" not in found["environment"]
 
 
 @pytest.mark.parametrize("gone", ["killed", "removed"])
-def test_an_application_writes_to_the_new_primary_without_a_restart(folder: Path, haop: Haop, gone: str) -> None:
-    with stacks.up_and_running(folder / "shop", with_web()) as cluster:
-        assert await_answer(cluster)["write"] == ["db1", "read-write", None]
-        before = stacks.inspect(cluster, "web")["State"]["StartedAt"]
-        stacks.docker(*({"killed": ("kill",), "removed": ("rm", "--force")}[gone]), stacks.container(cluster, "db1"))
-        done = haop("-C", "shop", "failover", "--yes")
-        assert done.code == 0, done.err
-        await_writes_to(cluster, "db2")
-        done = haop("-C", "shop", "rejoin", "db1", "--yes")
-        assert done.code == 0, done.err
-        assert application_status(cluster)["write"] == ["db2", "read-write", None]
-        assert application_status(cluster)["read"] == ["db1", "read-only", None]
-        assert stacks.inspect(cluster, "web")["State"]["StartedAt"] == before
-        assert stacks.inspect(cluster, "web")["RestartCount"] == 0
+def test_an_application_writes_to_the_new_primary_without_a_restart(shop: Cluster, haop: Haop, gone: str) -> None:
+    root, old, new = str(shop.project.root), support.primary_of(shop), support.standby_of(shop)
+    assert await_answer(shop)["write"] == [old, "read-write", None]
+    before = stacks.inspect(shop, "web")["State"]["StartedAt"]
+    stacks.docker(*({"killed": ("kill",), "removed": ("rm", "--force")}[gone]), stacks.container(shop, old))
+    done = haop("-C", root, "failover", "--yes")
+    assert done.code == 0, done.err
+    await_writes_to(shop, new)
+    done = haop("-C", root, "rejoin", old, "--yes")
+    assert done.code == 0, done.err
+    assert application_status(shop)["write"] == [new, "read-write", None]
+    assert application_status(shop)["read"] == [old, "read-only", None]
+    assert stacks.inspect(shop, "web")["State"]["StartedAt"] == before
+    assert stacks.inspect(shop, "web")["RestartCount"] == 0
 
 
 # --- Secrets in the environment
@@ -157,20 +169,13 @@ def test_password_invalid_in_a_url_works_in_files(folder: Path) -> None:
 # --- Custom variables and images
 
 
-def test_custom_variables_take_values_from_env(folder: Path) -> None:
-    lines = ("[web.environment]", 'GREETING = "${HELLO}, world"', 'PRICE = "$$5"', "DEBUG = false")
-
-    def change(made: Cluster) -> Cluster:
-        add_to_env(made, "HELLO=good morning")
-        return with_web(*lines)(made)
-
-    with stacks.up_and_running(folder / "shop", change) as cluster:
-        found = environment(cluster)
-        assert {name: found[name] for name in ("GREETING", "PRICE", "DEBUG")} == {
-            "GREETING": "good morning, world",
-            "PRICE": "$5",
-            "DEBUG": "false",
-        }
+def test_custom_variables_take_values_from_env(shop: Cluster) -> None:
+    found = environment(shop)
+    assert {name: found[name] for name in ("GREETING", "PRICE", "DEBUG")} == {
+        "GREETING": "good morning, world",
+        "PRICE": "$5",
+        "DEBUG": "false",
+    }
 
 
 def test_variable_missing_in_env_is_refused(folder: Path, haop: Haop) -> None:
@@ -206,17 +211,17 @@ def test_an_application_is_built_from_its_folder(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("gone", ["stop", "pause", "rm"])
-def test_stopped_application_is_reported_and_restarted_by_up(folder: Path, haop: Haop, gone: str) -> None:
-    with stacks.up_and_running(folder / "shop", with_web()) as cluster:
-        await_answer(cluster)
-        stacks.docker(gone, *(("--force",) if gone == "rm" else ()), stacks.container(cluster, "web"))
-        status = haop("-C", "shop", "status", "--json")
-        assert status.code == 3
-        found = [finding for finding in json.loads(status.out)["findings"] if finding["code"] == "addon-down"]
-        assert [finding["node"] for finding in found] == ["web"]
-        before = {name: stacks.inspect(cluster, name)["State"]["StartedAt"] for name in stacks.nodes(cluster)}
-        done = haop("-C", "shop", "up")
-        assert done.code == 0, done.err
-        assert await_answer(cluster)["write"] == ["db1", "read-write", None]
-        after = {name: stacks.inspect(cluster, name)["State"]["StartedAt"] for name in stacks.nodes(cluster)}
-        assert after == before
+def test_stopped_application_is_reported_and_restarted_by_up(shop: Cluster, haop: Haop, gone: str) -> None:
+    root = str(shop.project.root)
+    await_answer(shop)
+    stacks.docker(gone, *(("--force",) if gone == "rm" else ()), stacks.container(shop, "web"))
+    status = haop("-C", root, "status", "--json")
+    assert status.code == 3
+    found = [finding for finding in json.loads(status.out)["findings"] if finding["code"] == "addon-down"]
+    assert [finding["node"] for finding in found] == ["web"]
+    before = {name: stacks.inspect(shop, name)["State"]["StartedAt"] for name in stacks.nodes(shop)}
+    done = haop("-C", root, "up")
+    assert done.code == 0, done.err
+    assert await_answer(shop)["write"] == [support.primary_of(shop), "read-write", None]
+    after = {name: stacks.inspect(shop, name)["State"]["StartedAt"] for name in stacks.nodes(shop)}
+    assert after == before
