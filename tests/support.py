@@ -95,7 +95,7 @@ def free_ports(count: int, lowest: int = 20000, span: int = 1500) -> int:
 @contextmanager
 def folder() -> Iterator[Path]:
     """A temporary folder that any user can enter (pytest's own cannot be)."""
-    path = Path(tempfile.mkdtemp(prefix="haop-test-"))
+    path = Path(tempfile.mkdtemp(prefix=f"haop-test-{os.getpid()}-"))
     path.chmod(0o755)
     try:
         yield path

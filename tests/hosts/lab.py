@@ -188,7 +188,7 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
 
     `dockerd` is the command of another Docker daemon than this machine's.
     """
-    folder = Path(tempfile.mkdtemp(prefix="haop-hosts-", dir="/var/tmp"))
+    folder = Path(tempfile.mkdtemp(prefix=f"haop-hosts-{os.getpid()}-", dir="/var/tmp"))
     network = Network()
     made = [Host(number, network, folder, dockerd) for number in range(1, count + 1)]
     ssh = _SSH / f"{network.name}.conf"

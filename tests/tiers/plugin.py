@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tiers import durations, history, matrix, slicing
+from tests.tiers import durations, history, leftovers, matrix, slicing
 from tests.tiers.groups import module
 from tests.tiers.journal import Journal
 from tests.tiers.versions import NEWEST
@@ -30,6 +30,7 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     if config.option.resume and not hasattr(config, "workerinput"):
         config.pluginmanager.register(journal(config))
+        leftovers.remove_all()
 
 
 @pytest.hookimpl(optionalhook=True)

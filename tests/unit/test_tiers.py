@@ -1,9 +1,14 @@
 """Test selection: markers, the slice, and resumed runs."""
 
+import os
+import signal
 import subprocess
 import sys
 from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
+from subprocess import PIPE
+from tempfile import TemporaryDirectory, gettempdir
 
 import pytest
 
@@ -152,7 +157,7 @@ def run_pytest(folder, *options):
     """The exit code, and the cases that ran."""
     (folder / "test_suite.py").write_text(SUITE)
     argv = (sys.executable, "-m", "pytest", "-p", "tests.tiers.plugin", "-v", *options)
-    environment = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    environment = {"TMPDIR": gettempdir(), "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(argv, cwd=folder, env=environment, capture_output=True, text=True, check=False)
     lines = [line.split() for line in done.stdout.splitlines() if line.startswith("test_suite.py::") and "%]" in line]
     return done.returncode, [words[0].partition("::test_")[2] for words in lines]
@@ -179,3 +184,16 @@ def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     (tmp_path / "fixed").touch()
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])
+
+
+def test_a_resumed_run_removes_only_what_a_dead_run_has_left(tmp_path):
+    with subprocess.Popen(("true",)) as ended:
+        pass
+    with ExitStack() as stack:
+        folders, servers = [], []
+        for owner in (ended.pid, os.getpid()):
+            folders.append(Path(stack.enter_context(TemporaryDirectory(prefix=f"haop-test-{owner}-"))))
+            servers.append(stack.enter_context(subprocess.Popen(("sh", "-c", "read -r _", folders[-1]), stdin=PIPE)))
+        run_pytest(tmp_path, "--resume=results.jsonl", "--tier=quick")
+        assert [folder.exists() for folder in folders] == [False, True]
+        assert (servers[0].wait(), servers[1].poll()) == (-signal.SIGKILL, None)

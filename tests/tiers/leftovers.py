@@ -1,0 +1,63 @@
+"""Removes the servers that an interrupted run has left. They would slow down the run that resumes it."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+_FOLDER = re.compile(r"haop-(?:test|hosts)-(\d+)-\w+")  # of support.folder and lab.hosts, with the id of their process
+_PROJECT = "com.docker.compose.project"
+_SSH = Path("/etc/ssh/ssh_config.d")
+
+
+def remove_all():
+    for parent in {Path(tempfile.gettempdir()), Path("/var/tmp")}:  # noqa: S108
+        for folder in parent.glob("haop-*"):
+            if (found := _FOLDER.fullmatch(folder.name)) and not psutil.pid_exists(int(found[1])):
+                remove(folder)
+
+
+def remove(folder):
+    """End the processes that name the folder, and remove its stacks, file systems and simulated network."""
+    _kill_processes(folder)  # first, because a guard would start the containers again
+    _remove_stacks(folder)
+    mounts = [each.mountpoint for each in psutil.disk_partitions(all=True)]
+    for mount in sorted((each for each in mounts if Path(each).is_relative_to(folder)), reverse=True):
+        _run("umount", "--lazy", mount)
+    for config in _SSH.glob("haop-test*.conf"):
+        if str(folder) in config.read_text():
+            _run("ip", "netns", "del", config.stem)
+            config.unlink()
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+def _kill_processes(folder):
+    for process in psutil.process_iter(["cmdline"]):
+        if str(folder) in " ".join(process.info["cmdline"] or ()) and process.pid != os.getpid():
+            with suppress(psutil.Error):
+                process.suspend()  # so that it starts no further child
+                for each in (*process.children(recursive=True), process):
+                    with suppress(psutil.Error):
+                        each.kill()
+
+
+def _remove_stacks(folder):
+    labels = f'{{{{.Label "{_PROJECT}"}}}}\t{{{{.Label "{_PROJECT}.working_dir"}}}}'
+    rows = [line.split("\t") for line in _run("docker", "ps", "--all", "--format", labels).splitlines()]
+    for project in {project for project, where in rows if Path(where).is_relative_to(folder)}:
+        for kind, options in (("container", ["--all"]), ("volume", []), ("network", [])):
+            found = _run("docker", kind, "ls", "--quiet", *options, "--filter", f"label={_PROJECT}={project}").split()
+            if found:
+                _run("docker", kind, "rm", "--force", *found)
+
+
+def _run(*argv):
+    """The output of a program; nothing if it is missing, as Docker may be."""
+    if not shutil.which(argv[0]):
+        return ""
+    return subprocess.run(argv, capture_output=True, text=True, check=False).stdout
