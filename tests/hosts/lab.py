@@ -1,5 +1,6 @@
 """Hosts on one machine: namespaces, each with its own network address, sshd and Docker engine. Needs root."""
 
+import atexit
 import os
 import shutil
 import signal
@@ -15,6 +16,7 @@ from haop.system.waiting import wait_until
 
 _HERE = Path(__file__).parent
 _SSH = Path("/etc/ssh/ssh_config.d")
+_DISKS: dict[tuple[str, ...], Path] = {}
 
 
 class Network:
@@ -173,13 +175,31 @@ class Host:
         with subprocess.Popen(("docker", "save", *images), stdout=subprocess.PIPE) as saved:
             subprocess.run(("docker", "-H", self.engine, "load", "--quiet"), stdin=saved.stdout, check=True)
 
-    def copy(self, other: "Host") -> None:
-        """Copy the disk of a powered-off host. Image layers never change, so they are hard-linked."""
-        shutil.copytree(other.folder, self.folder, symlinks=True, ignore=shutil.ignore_patterns("docker"))
-        (self.folder / "docker").mkdir()
-        for path in (other.folder / "docker").iterdir():
-            link = ("--link",) if path.name == "overlay2" else ()
-            run(("cp", "--archive", *link, str(path), str(self.folder / "docker")), timeout=300)
+
+def _new_folder() -> Path:
+    return Path(tempfile.mkdtemp(prefix=f"haop-hosts-{os.getpid()}-", dir="/var/tmp"))
+
+
+def _disk_with(images: Sequence[str], host: Host, dockerd: Sequence[str]) -> Path:
+    """The disk of a host that has these images. A process loads them once, which takes half a minute."""
+    identities = run(("docker", "image", "inspect", "--format", "{{.Id}}", *images)).stdout
+    if (key := (*images, identities, *dockerd)) not in _DISKS:
+        host.start()
+        host.load(images)
+        host.power_off()
+        _DISKS[key] = _new_folder()
+        atexit.register(shutil.rmtree, _DISKS[key], ignore_errors=True)
+        host.folder.rename(_DISKS[key])
+    return _DISKS[key]
+
+
+def _copy_disk(disk: Path, folder: Path) -> None:
+    """Image layers never change, so they are hard-linked."""
+    shutil.copytree(disk, folder, symlinks=True, ignore=shutil.ignore_patterns("docker"))
+    (folder / "docker").mkdir()
+    for path in (disk / "docker").iterdir():
+        link = ("--link",) if path.name == "overlay2" else ()
+        run(("cp", "--archive", *link, str(path), str(folder / "docker")), timeout=300)
 
 
 @contextmanager
@@ -188,7 +208,7 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
 
     `dockerd` is the command of another Docker daemon than this machine's.
     """
-    folder = Path(tempfile.mkdtemp(prefix=f"haop-hosts-{os.getpid()}-", dir="/var/tmp"))
+    folder = _new_folder()
     network = Network()
     made = [Host(number, network, folder, dockerd) for number in range(1, count + 1)]
     ssh = _SSH / f"{network.name}.conf"
@@ -205,13 +225,9 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
         stack.callback(ssh.unlink)
         for host in made:
             stack.callback(host.power_off)
-        first, *others = made
-        first.start()
-        first.load(images)
-        first.power_off()
-        for host in others:
-            host.copy(first)
+        disk = _disk_with(images, made[0], dockerd)
         for host in made:
+            _copy_disk(disk, host.folder)
             host.start()
         yield made
 

@@ -30,12 +30,15 @@ def _is_wanted(item, runtimes):
     given = parameters(item)
     if item.get_closest_marker("soak_only") or given.get("repetition"):
         return False
+    if not all(_matches(marker, item) for marker in item.iter_markers("sampled")):
+        return False
     first = next((runtime for runtime in _RUNTIMES if runtime in runtimes), None)
     further = {given.get("runtime"), given.get("major")} - {first, NEWEST, None}
     if not further:
         return True
     # A further runtime and a further version together need a marker that names both.
-    return any(
-        further <= set(marker.args) and re.search(marker.kwargs.get("cases", ""), item.nodeid.partition("[")[2])
-        for marker in item.iter_markers("differs")
-    )
+    return any(further <= set(marker.args) and _matches(marker, item) for marker in item.iter_markers("differs"))
+
+
+def _matches(marker, item):
+    return re.search(marker.kwargs.get("cases", ""), item.nodeid.partition("[")[2])

@@ -42,8 +42,10 @@ def test_promise(runtime, major): pass
 @pytest.mark.parametrize("runtime", ["local", "compose"])
 def test_fault(runtime, fault, major): pass
 
+@pytest.mark.sampled(cases="last")
+@pytest.mark.parametrize("step", ["first", "last"])
 @pytest.mark.parametrize("runtime", ["compose", "hosts"])
-def test_image(runtime): pass
+def test_image(runtime, step): pass
 
 def test_rest(): assert pathlib.Path("fixed").exists()
 
@@ -170,7 +172,7 @@ def test_markers_decide_the_tier(tmp_path):
 
 def test_the_matrix_repeats_a_test_only_where_it_differs_and_the_soak_has_the_rest(tmp_path):
     faults = [f"fault[local-{fault}-{major}]" for fault in ("kill", "hang") for major in (15, 18)]
-    others = [*faults, "fault[compose-kill-18]", "image[compose]", "rest"]
+    others = [*faults, "fault[compose-kill-18]", "image[compose-last]", "rest"]
     core = ["pure", "promise[local-18]", "promise[hosts-18]"]
     assert run_pytest(tmp_path, "--tier=matrix") == (1, [*core, *others, "large"])
     assert run_pytest(tmp_path, "--tier=slice") == (1, others)
@@ -180,7 +182,7 @@ def test_the_matrix_repeats_a_test_only_where_it_differs_and_the_soak_has_the_re
 
 def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     code, first = run_pytest(tmp_path, "--resume=results.jsonl")
-    assert (code, len(first)) == (1, 19)
+    assert (code, len(first)) == (1, 21)
     (tmp_path / "fixed").touch()
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])
