@@ -6,12 +6,12 @@ from contextlib import contextmanager
 import pytest
 
 from haop.cluster import Cluster
+from haop.engines.nodes import verify_replay
 from haop.guard import process
 from haop.model.health import Health
 from haop.operations import status
 from haop.operations.up import up
 from haop.project import guard_hold
-from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 
@@ -70,6 +70,9 @@ def plain(unguarded: Cluster) -> Cluster:
 def restore_health(cluster: Cluster) -> None:
     for node in cluster.project.spec.nodes:
         cluster.runtime.resume(node.name)
+    if (found := status.observe(cluster)).health is Health.HEALTHY:  # most tests break nothing, and `up` is slow
+        verify_replay(support.streaming(cluster), found.status)
+        return
     with guard_hold.hold(cluster.project, "up"):
         up(cluster, Quiet())
-    wait_until(lambda: status.observe(cluster).health is Health.HEALTHY, deadline=60, waiting_for="a whole cluster")
+    support.await_health(cluster, deadline=60)

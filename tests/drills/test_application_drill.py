@@ -75,16 +75,15 @@ def test_unrecovered_application_is_reported(folder: Path, monkeypatch: pytest.M
         assert "application writes not recovered" in report.summary
 
 
-@pytest.mark.parametrize(
-    ("pages", "says"),
-    [('read_page = "/nowhere"', "/nowhere: HTTP 404"), ('write_page = "/raw-is-not-for-post"', "HTTP 404")],
-)
-def test_missing_page_stops_the_drill_before_the_fault(
-    folder: Path, pages: str, says: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_missing_page_stops_the_drill_before_the_fault(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)
-    with with_application(folder / "shop", pages) as shop:
-        with pytest.raises(NoPrimary, match=says):
-            DrillRun(shop, find("kill"), Quiet()).run()
-        assert support.primary_of(shop) == "db1"
-        assert intent.read(shop.project) is None
+    missing = {'read_page = "/nowhere"': "/nowhere: HTTP 404", 'write_page = "/raw-is-not-for-post"': "HTTP 404"}
+    with with_application(folder / "shop", "") as shop:
+        config = shop.project.root / "haop.toml"
+        text = config.read_text()
+        for page, says in missing.items():
+            config.write_text(f"{text}{page}\n")
+            with pytest.raises(NoPrimary, match=says):
+                DrillRun(Cluster.of(load(config.parent)), find("kill"), Quiet()).run()
+            assert support.primary_of(shop) == "db1"
+            assert intent.read(shop.project) is None

@@ -13,8 +13,6 @@ from haop.drills.workload import Workload
 from haop.system.waiting import wait_until
 from tests import support
 
-pytestmark = pytest.mark.quick
-
 # Simulates a server that loses, repeats, reorders or invents writes. List entries are pairs of ID and proof.
 TAMPERED = """
     DELETE FROM haop_drill.writes WHERE id = 1;
@@ -57,6 +55,7 @@ def test_each_kind_of_write_anomaly_is_detected(folder: Path) -> None:
     assert rows["unexpected"].client is None
 
 
+@pytest.mark.quick
 def test_history_is_exported_in_elle_format(folder: Path) -> None:
     """Each micro-operation has one value, each operation completes once, and the last line reads all lists."""
     from tests.unit.test_transactions import serial

@@ -94,7 +94,7 @@ def assert_every_metric_has_a_series(shop: Cluster) -> None:
 
     # Expensive metrics are refreshed once a minute, and the archive may still be switching to the new primary.
     with suppress(DeadlineExceeded):
-        wait_until(lambda: not missing(), deadline=150, pause=5, waiting_for="all metrics")
+        wait_until(lambda: not missing(), deadline=150, pause=0.5, waiting_for="all metrics")
     assert not missing()
     assert found["haop_last_drill_passed"] == [({}, 1.0)]
     assert found["haop_primaries"] == [({}, 1.0)]
@@ -119,7 +119,7 @@ def assert_every_expression_has_a_series(shop: Cluster) -> None:
             return {expression for expression in wanted if not series(port, expression)}
 
         with suppress(DeadlineExceeded):
-            wait_until(lambda: not missing(), deadline=60, pause=2, waiting_for="a series for each expression")
+            wait_until(lambda: not missing(), deadline=60, pause=0.5, waiting_for="a series for each expression")
         assert not missing()
 
 
