@@ -183,6 +183,8 @@ def _is_observable(problem: _Problem, seen: Observation) -> bool:
         return True
     if problem.alert is NO_PRIMARY:
         return seen.primary is not None
+    if any(finding.code == "etcd-silent" and finding.severity is Severity.ERROR for finding in seen.findings):
+        return False  # without a majority nothing is read from etcd: Patroni's pause, its members, the hosts' reports
     # The finding of a shared disk names no node, and names one while the others are down.
     nodes = {finding.node for finding in seen.findings if alert_of(finding) is problem.alert}
     if problem.alert.needs_all_nodes and nodes and (None in nodes or problem.finding.node is None):

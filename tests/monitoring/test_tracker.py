@@ -149,6 +149,16 @@ def test_problem_that_is_hidden_or_has_become_worse_is_not_resolved(problem, hid
     assert (name, "resolved") in run.alerts(HEALTHY, 30)
 
 
+def test_silent_etcd_neither_restarts_the_delay_of_a_pause_nor_ends_it():
+    """Patroni's pause is read from etcd."""
+    run, paused = Run(), having(finding("guard-paused", severity=Severity.WARNING))
+    silent = having(finding("etcd-silent"))
+    assert run.alerts(paused, 3000) + run.alerts(silent, 20) == []
+    assert run.alerts(paused, 600) == [("HaopGuardPaused", "firing")]
+    assert run.alerts(silent, 100) == [("HaopFinding", "firing")]
+    assert dict(run.alerts(HEALTHY, 30)) == {"HaopGuardPaused": "resolved", "HaopFinding": "resolved"}
+
+
 def test_information_that_becomes_a_danger_is_sent_again():
     run = Run()
     for severity in (Severity.INFO, Severity.ERROR):

@@ -11,7 +11,7 @@ from haop.etcd import client
 from haop.etcd.client import Health
 from haop.etcd.https import SECONDS
 from haop.model.config.spec import ClusterSpec
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, not_examined
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.runtimes.hosts import shared_files
@@ -62,14 +62,18 @@ def require_no_space_alarm(nodes: PatroniNodes) -> None:
 
 def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding]:
     """Read the pause from etcd: it matters most while there is no primary, and then no Patroni may be running."""
-    with suppress(ConnectionFailed):  # they answered a moment ago: the next observation reports it
-        if (client.read(members, nodes.project.tls, nodes.key("config")) or {}).get("pause"):
-            yield Finding(
-                code="guard-paused",
-                severity=Severity.WARNING,
-                message="Patroni is paused: no automatic failover",
-                hint="haop guard resume",
-            )
+    try:
+        config = client.read(members, nodes.project.tls, nodes.key("config")) or {}
+    except ConnectionFailed as error:  # no finding would mean that the pause has ended
+        yield not_examined("Patroni's pause", error.message)
+        return
+    if config.get("pause"):
+        yield Finding(
+            code="guard-paused",
+            severity=Severity.WARNING,
+            message="Patroni is paused: no automatic failover",
+            hint="haop guard resume",
+        )
 
 
 def _unreachable_members(silent: list[str], count: int) -> Finding:
