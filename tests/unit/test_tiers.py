@@ -158,6 +158,7 @@ def test_the_longest_set_up_and_teardown_count_as_shared_fixtures():
 def run_pytest(folder, *options):
     """The exit code, and the cases that ran."""
     (folder / "test_suite.py").write_text(SUITE)
+    (folder / ".gitignore").write_text("results.jsonl\nfixed\n__pycache__/\n.pytest_cache/\n")
     argv = (sys.executable, "-m", "pytest", "-p", "tests.tiers.plugin", "-v", *options)
     environment = {"TMPDIR": gettempdir(), "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(argv, cwd=folder, env=environment, capture_output=True, text=True, check=False)
