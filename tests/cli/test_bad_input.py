@@ -30,11 +30,11 @@ AS_ROOT = os.geteuid() == 0
 
 
 def snapshot(where: Path) -> dict[str, tuple[int, bytes]]:
-    """Each file and folder with its mode and content, except the data and logs of running servers."""
+    """Each file and folder with its mode and content, except the data and logs of running servers, and an empty lock."""
     found = {}
     for path in where.rglob("*"):
         name = str(path.relative_to(where))
-        if not re.search(r"/\.haop/local/\w+/(data|log)\b", f"/{name}"):
+        if not re.search(r"/\.haop/(local/\w+/(data|log)\b|guard/acting$)", f"/{name}"):
             found[name] = (path.stat().st_mode, path.read_bytes() if path.is_file() else b"")
     return found
 

@@ -216,11 +216,11 @@ def test_delayed_standby_is_last_resort(
         assert "promote db3, or db2 if db3 lacks WAL after salvage" in shown.out
         tried: list[str] = []
 
-        def noted(data: Data, dead: Sequence[str], standby: str, *given: Any) -> Salvage:
+        def noted(data: Data, dead: Sequence[str], standby: str, *given: Any, **options: Any) -> Salvage:
             tried.append(standby)
             if disk == "and the standby dies" and standby == "db3":
                 raise psycopg.OperationalError("the connection is lost")
-            return salvage_wal(data, dead, standby, *given)
+            return salvage_wal(data, dead, standby, *given, **options)
 
         monkeypatch.setattr(module, "salvage_wal", noted)
         done = cluster.engine.failover(None).run(NO_PROGRESS, ignore_event)
