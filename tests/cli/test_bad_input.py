@@ -30,7 +30,7 @@ AS_ROOT = os.geteuid() == 0
 
 
 def snapshot(where: Path) -> dict[str, tuple[int, bytes]]:
-    """Each file and folder with its mode and content, except the data and logs of running servers, and an empty lock."""
+    """Each file and folder with its mode and content, except a lock and the data and logs of running servers."""
     found = {}
     for path in where.rglob("*"):
         name = str(path.relative_to(where))
