@@ -46,6 +46,7 @@ class BackupFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         from haop.backup.recovery import discard_staged_copy  # noqa: PLC0415 - see above
 
+        _renew_passwords(cluster)
         discard_staged_copy(cluster, progress)
 
     def after_deletion(self, cluster: Cluster) -> None:
@@ -97,6 +98,15 @@ class BackupFeature(Feature):
 
 
 FEATURE = BackupFeature()
+
+
+def _renew_passwords(cluster: Cluster) -> None:
+    """Renew the container's copy: the servers refuse old passwords at once, and its restart may be declined."""
+    spec = cluster.project.spec
+    if Archive.name in spec.sidecars and spec.deployment.in_containers:
+        with suppress(HaopError):  # a container that is stopped, or starting, copies them by itself
+            containers = cluster.runtime.containers(Archive.name)
+            containers.execute(Archive.name, "sh", "/etc/haop/backup.sh", "passwords", user="root")
 
 
 def _shares_disk(cluster: Cluster, repository: str) -> bool:

@@ -12,7 +12,9 @@ chown_repository() {
 }
 
 if [ "$image" ] && [ "$(id -u)" = 0 ]; then
-    if [ "${HAOP_PLACE:-}" ]; then
+    if [ "${1:-}" = passwords ]; then
+        exec </run/secrets/passfile  # root only reads: the servers' user may have put links beside the copy
+    elif [ "${HAOP_PLACE:-}" ]; then
         mkdir -p "${HAOP_PLACE%/*}"
         chown -h postgres:postgres "${HAOP_PLACE%/*}"
         if [ "$1" = switch ]; then chown_repository; fi  # the new image may have another user

@@ -12,6 +12,7 @@ from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.service import State
+from haop.model.settings import ARCHIVE
 from haop.operations import status
 from haop.operations.up import up
 from haop.project import load
@@ -249,3 +250,19 @@ def test_changed_archive_settings_are_applied(runtime: str) -> None:
         asked.clear()
         up(again, Quiet(), agree)
         assert not asked
+
+
+@pytest.mark.differs("compose", "hosts")  # the container works with a copy of its passwords
+@pytest.mark.every_engine
+def test_archive_gets_new_passwords_without_a_restart(runtime: str) -> None:
+    """Its stream outlives the old password: without the new one, archiving would end only at the next failover."""
+    with archived(runtime) as old:
+        env = old.project.root / ".env"
+        env.write_text(re.sub(r"(?m)^((?:REPLICATION|MONITOR)_PASSWORD)=.*", r"\1=a-new-password", env.read_text()))
+        up(cluster := Cluster.of(load(old.project.root)), Quiet())
+        end_stream = (
+            f"SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE slot_name = '{ARCHIVE}'"
+        )
+        support.sql(cluster, support.primary_of(cluster), end_stream)
+        write(cluster, 1, 10)
+        await_archived(cluster)
