@@ -1,0 +1,23 @@
+"""The steps with which stories begin."""
+
+from tests.journeys.check import Expected
+from tests.journeys.journey import Journey
+
+# A test installs nothing at boot.
+ADOPTED = Expected(backups=False, alerts=False, status=0, findings={"guard-not-installed"})
+PROTECTED = Expected(backups=True, alerts=True, status=0, findings={"guard-not-installed"})
+
+
+def adopt(journey: Journey) -> None:
+    with journey.step("adoption", then=ADOPTED):
+        journey.machine.run(f"haop adopt db --yes --first-port {journey.first_port}")
+
+
+def turn_on_backups_and_alerts(journey: Journey) -> None:
+    machine, config, env = journey.machine, f"{journey.cluster}/haop.toml", f"{journey.cluster}/.env"
+    with journey.step("set-up of backups and alerts", then=PROTECTED):
+        machine.append(config, "[backup]", f'repository = "{journey.check.repository}"', "accept_same_disk = true")
+        machine.append(config, "[notify]")
+        machine.append(env, f'NOTIFY_URLS="{journey.check.receiver.url}"')
+        machine.run("haop up")
+        machine.run("haop backup")

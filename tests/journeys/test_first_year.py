@@ -1,0 +1,102 @@
+"""The first year of a Miniflux stack with haop, by the manual: docs/adopt.md, backups.md, monitoring.md, guard.md."""
+
+import re
+from dataclasses import replace
+from datetime import datetime
+
+import pytest
+
+from tests.conftest import require_compose
+from tests.journeys.check import Expected
+from tests.journeys.journey import COMPOSE_FILE, with_miniflux
+from tests.journeys.steps import PROTECTED, adopt, turn_on_backups_and_alerts
+
+# Docker starts the containers, but nothing starts the guard, which also sends the alerts.
+REBOOTED = replace(PROTECTED, alerts=False, status=3, findings=PROTECTED.findings | {"guard-absent"})
+# A single container again: no backups, no alerts, and `haop status` finds no project.
+WITHOUT_HAOP = Expected(backups=False, alerts=False, status=2, findings=set())
+
+
+@pytest.mark.core("compose")
+@pytest.mark.timeout(900)
+def test_first_year(folder):
+    require_compose()
+    with with_miniflux(folder) as journey:
+        adopt(journey)
+        turn_on_backups_and_alerts(journey)
+        fail_over(journey)
+        restore_a_table(journey)
+        change_passwords(journey)
+        switch_over(journey)
+        fail_over_from_a_hang(journey)
+        take_the_stack_down_and_up(journey)
+        reboot(journey)
+        undo(journey)
+
+
+def fail_over(journey):
+    with journey.step("failover", then=PROTECTED):
+        journey.machine.run(f"docker kill {journey.cluster}-db1-1")
+        journey.await_message("db2 is the primary now")
+    assert journey.primary() == "db2"
+
+
+def restore_a_table(journey):
+    run = journey.machine.run
+    with journey.step("restore", then=PROTECTED):
+        moment = datetime.now().astimezone().isoformat()
+        assert run("""haop psql -- -c "DELETE FROM categories WHERE title LIKE 'Before haop %'" """) == "DELETE 100"
+        printed = run(f"haop restore --table public.categories --to-time {moment}")
+        (schema,) = set(re.findall(r"restored_\w+", printed))
+        run(f"haop psql -- -c 'INSERT INTO categories SELECT * FROM {schema}.categories ON CONFLICT DO NOTHING'")
+        run(f"haop psql -- -c 'DROP SCHEMA {schema} CASCADE'")
+
+
+def change_passwords(journey):
+    machine, env = journey.machine, f"{journey.cluster}/.env"
+    with journey.step("change of passwords", then=PROTECTED):
+        for key, old in re.findall(r"(?m)^(\w+_PASSWORD)=(.*)", machine.read(env)):
+            machine.replace(env, f"{key}={old}", f"{key}=new-{key.lower()}")
+        machine.run("haop up")
+        machine.replace(COMPOSE_FILE, "miniflux:of-the-database@", "miniflux:new-database_password@")
+        machine.run("docker compose up --detach")
+    with_old = machine.attempt("docker compose exec -T db psql postgres://miniflux:of-the-database@db -c ''")
+    assert "password authentication failed" in with_old.stderr
+
+
+def switch_over(journey):
+    with journey.step("switchover", then=PROTECTED):
+        journey.machine.run("haop switchover --yes")
+    assert journey.primary() == "db1"
+
+
+def fail_over_from_a_hang(journey):
+    """So the reboot and the undo find the primary outside the adopted volume."""
+    with journey.step("hang", then=PROTECTED):
+        journey.machine.run(f"docker pause {journey.cluster}-db1-1")
+        journey.await_message("db2 is the primary now")
+    assert journey.primary() == "db2"
+
+
+def take_the_stack_down_and_up(journey):
+    with journey.step("down and up", then=PROTECTED):
+        journey.machine.run("docker compose down")
+        journey.machine.run("docker compose up --detach")
+
+
+def reboot(journey):
+    with journey.step("reboot", then=REBOOTED):
+        journey.machine.reboot()
+    with journey.step("start of the guard", then=PROTECTED):
+        journey.machine.run("haop up")
+    assert journey.primary() == "db2"
+
+
+def undo(journey):
+    machine = journey.machine
+    with journey.step("undo", then=WITHOUT_HAOP):
+        machine.run("haop adopt --undo --yes")
+    assert machine.containers() == [f"{machine.folder.name}-{service}-1" for service in ("app", "db")]
+    assert machine.processes() == []
+    # A slot that nobody reads would fill the disk.
+    assert journey.check.sql("SELECT slot_name FROM pg_replication_slots") == ""
