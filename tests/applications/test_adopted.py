@@ -15,14 +15,9 @@ from tests.compose.stacks import docker, haop_subprocess, loaded
 from tests.conftest import require_compose
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
-APPLICATIONS = [
-    pytest.param(Miniflux, marks=pytest.mark.core("compose")),
-    pytest.param(MediaWiki, marks=pytest.mark.matrix_only),
-    pytest.param(Synapse, marks=pytest.mark.matrix_only),
-]
 
-
-@pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)
+@pytest.mark.matrix_only
+@pytest.mark.parametrize("application", [Miniflux, MediaWiki, Synapse], ids=lambda application: application.name)
 def test_adopted_application_keeps_writes_through_kill_hang_and_switchover(application, folder):
     require_compose()
     client, acknowledged = application(), set()

@@ -124,7 +124,8 @@ def printed_sql(out: str) -> str:
     return f"{move} {drop}"
 
 
-@pytest.mark.core("local", "compose")
+@pytest.mark.core
+@pytest.mark.differs("compose")  # the copy is recovered in a container
 def test_dropped_table_is_restored_into_a_new_schema(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "before").code == 0

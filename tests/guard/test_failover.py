@@ -42,8 +42,13 @@ def delete_data(cluster: Cluster, node: str) -> None:
     support.run_shell_on_node(cluster, node, 'until rm -rf "$PGDATA"/*; do :; done')  # the server is writing there
 
 
-@pytest.mark.core("local", "compose")
-@pytest.mark.parametrize("fault", [kill, stop_externally, hang, delete_data], ids=lambda fault: fault.__name__)
+@pytest.mark.core
+@pytest.mark.differs("compose")  # the fence acts on a container
+@pytest.mark.parametrize(
+    "fault",  # on Compose, CI has the kill in a journey
+    [kill, *(pytest.param(fault, marks=pytest.mark.core("compose")) for fault in (stop_externally, hang, delete_data))],
+    ids=lambda fault: fault.__name__,
+)
 def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cluster, str], None]) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers:

@@ -88,8 +88,8 @@ def assert_nothing_lost(measured: Measurement) -> None:
     assert measured.unexpected == ()
 
 
-@pytest.mark.differs("hosts")  # Patroni switches over
-@pytest.mark.core("local", "compose")
+@pytest.mark.differs("compose", "hosts")  # Docker stops the primary; Patroni switches over
+@pytest.mark.core
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
 def test_switchover_under_load_loses_no_write(shop: Cluster, repetition: int) -> None:
