@@ -46,7 +46,7 @@ class BackupFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         from haop.backup.recovery import discard_staged_copy  # noqa: PLC0415 - see above
 
-        _renew_passwords(cluster)
+        _renew_passwords(cluster, progress)
         discard_staged_copy(cluster, progress)
 
     def after_deletion(self, cluster: Cluster) -> None:
@@ -100,13 +100,17 @@ class BackupFeature(Feature):
 FEATURE = BackupFeature()
 
 
-def _renew_passwords(cluster: Cluster) -> None:
+def _renew_passwords(cluster: Cluster, progress: Progress) -> None:
     """Renew the container's copy: the servers refuse old passwords at once, and its restart may be declined."""
-    spec = cluster.project.spec
-    if Archive.name in spec.sidecars and spec.deployment.in_containers:
-        with suppress(HaopError):  # a container that is stopped, or starting, copies them by itself
-            containers = cluster.runtime.containers(Archive.name)
-            containers.execute(Archive.name, "sh", "/etc/haop/backup.sh", "passwords", user="root")
+    spec, name = cluster.project.spec, Archive.name
+    if name not in spec.sidecars or not spec.deployment.in_containers:
+        return
+    try:
+        cluster.runtime.containers(name).execute(name, "sh", "/etc/haop/backup.sh", "passwords", user="root")
+    except HaopError as error:
+        if cluster.runtime.state(name).state is State.RUNNING:  # one that starts copies them by itself
+            with progress.step(f"give {name} the passwords") as note:
+                note(f"failed: {error.message}; if they have changed: haop restart {name}")
 
 
 def _shares_disk(cluster: Cluster, repository: str) -> bool:

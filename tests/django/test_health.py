@@ -147,8 +147,10 @@ def test_health_answers_while_a_server_hangs(plain: Cluster, open_site: Served) 
     """Also with concurrent requests: they share one check."""
     plain.runtime.pause(support.primary_of(plain))
     time.sleep(1.1)  # the result is cached for a second
+    begun = time.monotonic()
     with ThreadPoolExecutor(20) as threads:
         answers = list(threads.map(lambda _: open_site.browser().get("/api/health/"), range(20)))
+    assert time.monotonic() - begun < 20, "the requests did not wait for the server one after the other"
     assert {(answer.status, answer.json["status"]) for answer in answers} == {(200, "degraded")}
     unknown = [server for server in answers[0].json["details"]["servers"] if server["role"] == "unknown"]
     assert len(unknown) == 1

@@ -14,6 +14,7 @@ from tests.monitoring.receiver import Receiver
 
 # Of the severity info. They depend on the disks of the machine that runs the test, and on its other programs.
 _OF_THE_MACHINE = {"backup-disk", "disk-filling"}
+_NO_PROJECT = 2  # the exit code of `haop status`
 
 
 class Broken(AssertionError):
@@ -95,7 +96,7 @@ class Check:
                 f"haop status disagrees: exit code {done.returncode} with {sorted(findings)}, "
                 f"not {expected.status} with {sorted(expected.findings)}\n{status.get('findings', '')}{done.stderr}"
             )
-        if "primary" in status and status["primary"] != (reached := self.sql("SHOW cluster_name")):
+        if expected.status != _NO_PROJECT and status["primary"] != (reached := self.sql("SHOW cluster_name")):
             raise Broken(f"haop status disagrees: its primary is {status['primary']}, but db leads to {reached}")
 
     def _eventually(self, promise: Callable[..., None], *arguments: object) -> None:

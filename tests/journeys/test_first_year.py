@@ -31,6 +31,8 @@ def test_first_year(folder):
         fail_over_from_a_hang(journey)
         take_the_stack_down_and_up(journey)
         reboot(journey)
+        back_up(journey)
+        restore_a_table(journey, "restore from the new backup")
         undo(journey)
 
 
@@ -41,9 +43,9 @@ def fail_over(journey):
     assert journey.primary() == "db2"
 
 
-def restore_a_table(journey):
+def restore_a_table(journey, name="restore"):
     run = journey.machine.run
-    with journey.step("restore", then=PROTECTED):
+    with journey.step(name, then=PROTECTED):
         moment = datetime.now().astimezone().isoformat()
         assert run("""haop psql -- -c "DELETE FROM categories WHERE title LIKE 'Before haop %'" """) == "DELETE 100"
         printed = run(f"haop restore --table public.categories --to-time {moment}")
@@ -90,6 +92,12 @@ def reboot(journey):
     with journey.step("start of the guard", then=PROTECTED):
         journey.machine.run("haop up")
     assert journey.primary() == "db2"
+
+
+def back_up(journey):
+    """The check proves only the stream of WAL. A base backup logs in anew, to another primary, with new passwords."""
+    with journey.step("backup", then=PROTECTED):
+        journey.machine.run("haop backup")
 
 
 def undo(journey):

@@ -65,10 +65,13 @@ def test_hanging_archive_command_is_reported_and_does_not_block_switchover(
     assert [row.evidence.split(":")[0] for row in rows if row.check == "archiving"] == [
         f"WAL archiving is stuck on {old}"
     ]
-    events: list[str] = []
-    switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda event, _: events.append(event))
+    events: dict[str, float] = {}
+    switchover.execute(
+        shop, switchover.plan(shop, None), Quiet(), lambda name, _: events.update({name: time.monotonic()})
+    )
+    assert events["promoted"] - events["stopping"] < 20, "the stop alone is given 30 s"
     assert support.primary_of(shop) == new
-    assert "killed: archiving did not end" in events, "it did not wait until the stop gave up"
+    assert "killed: archiving did not end" in events
     assert old in {node.name for node in shop.engine.observe().standbys}
 
 

@@ -275,7 +275,7 @@ def test_stopped_nodes_are_reported_as_not_examined(shop: Cluster, haop: Haop) -
         name = stacks.container(shop, primary)
         stacks.docker("update", "--restart", "unless-stopped", name)
         assert "fenced-restarts" in codes(shop)
-        assert f"restart policy of {primary}: no: done" in doctor(haop, shop, "--fix").err
+        assert f"set restart policy of {primary} to no: done" in doctor(haop, shop, "--fix").err
         assert stacks.restart_policy(shop, primary) == "no"
     assert "fenced" in codes(shop)
     rejoin.rejoin(shop, primary, ignore_event)

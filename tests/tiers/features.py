@@ -4,12 +4,12 @@ import re
 
 from tests.tiers.groups import module, runtime
 
-# The first that matches holds. What none matches is the cluster's life: init, up, down, status.
+# The first that matches holds.
 _FEATURES = {
     "adoption": r"adopt|applications/|journeys/",
     "move": r"[/_]move",
     "upgrade": r"upgrade",
-    "backup": r"backup|rclone",
+    "backup": r"backup|rclone|restore|archive",
     "pooler": r"pooler|pgbouncer",
     "endpoint": r"endpoint",
     "monitoring": r"monitoring|notify",
@@ -18,12 +18,18 @@ _FEATURES = {
     "django": r"django|[/_]web\b",
     "diagnostics": r"doctor|diagnostics|report/|[/_]check\b|unreplicated",
     "guard": r"guard|fast_failover|agent/(watcher|votes|fence)",
-    "failover": r"failover|switchover|promot|fenc|salvage|rejoin|rebuild|[/_]wal|lost|engines/|agent/|[/_]node",
+    "failover": r"failover|switchover|promot|fenc|salvage|rejoin|rebuild|[/_]wal|lost|[/_]node|/data\.py|agent/"
+    r"|engines/(?!.*(converge|findings|services|engine\.py))",
+    "cluster": "",  # its life: init, up, down, status
 }
+# Likewise. A test that names no runtime counts for the first of its deployments.
 _DEPLOYMENTS = {
-    "hosts": r"hosts|patroni|etcd|agent/",
-    "compose": r"(haop|templates|tests|runtimes)/(compose|docker|applications|journeys)/|^compose/",
-    "local": r"runtimes/local/",
+    ("hosts",): r"hosts|patroni|etcd|agent/",
+    ("compose", "hosts"): r"^compose/|haop/docker/",
+    ("compose",): r"(haop|templates|tests|runtimes)/(compose|adoption|applications|journeys)/",
+    ("local",): r"runtimes/local/",
+    ("local", "compose"): r"engines/streaming/|templates/node/",
+    ("local", "compose", "hosts"): "",
 }
 _CODE = re.compile(r"(haop|templates|compose|tests(?!/unit|/tiers))/(?!.*\.md$)")
 
@@ -34,18 +40,13 @@ def of_case(case):
     (('backup', 'hosts'), ('failover', 'compose'))
     """
     path = module(case)
-    return _first(_FEATURES, path) or "cluster", runtime(case) or _first(_DEPLOYMENTS, path) or "local"
+    return _first(_FEATURES, path), runtime(case) or _first(_DEPLOYMENTS, path)[0]
 
 
 def of_file(path):
     """The pairs of a feature and a deployment that a change of this file can break first."""
-    if not _CODE.match(path):
-        return []
-    feature, deployment = _first(_FEATURES, path) or "cluster", _first(_DEPLOYMENTS, path)
-    # The programs of `compose/` run in containers, on one machine and over hosts.
-    deployments = ["compose", "hosts"] if path.startswith("compose/") and deployment == "compose" else [deployment]
-    return [(feature, each) for each in (deployments if deployment else _DEPLOYMENTS)]
+    return [(_first(_FEATURES, path), each) for each in _first(_DEPLOYMENTS, path)] if _CODE.match(path) else []
 
 
 def _first(patterns, path):
-    return next((name for name, pattern in patterns.items() if re.search(pattern, path)), None)
+    return next(name for name, pattern in patterns.items() if re.search(pattern, path))

@@ -11,14 +11,16 @@ from pathlib import Path
 import psutil
 
 _FOLDER = re.compile(r"haop-(?:test|hosts)-(\d+)-\w+")  # of support.folder and lab.hosts, with the id of their process
+_PARENTS = {Path(tempfile.gettempdir()), Path("/var/tmp")}  # noqa: S108 - as in lab.py
 _PROJECT = "com.docker.compose.project"
 _SSH = Path("/etc/ssh/ssh_config.d")
 
 
-def remove_all():
-    for parent in {Path(tempfile.gettempdir()), Path("/var/tmp")}:  # noqa: S108
+def remove_all(parents=_PARENTS):
+    for parent in parents:
         for folder in parent.glob("haop-*"):
             if (found := _FOLDER.fullmatch(folder.name)) and not psutil.pid_exists(int(found[1])):
+                print(f"removing what an interrupted run has left: {folder}")
                 remove(folder)
 
 

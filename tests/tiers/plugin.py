@@ -30,7 +30,8 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     if config.option.resume and not hasattr(config, "workerinput"):
         config.pluginmanager.register(journal(config))
-        leftovers.remove_all()
+        if {"matrix", "soak"} & set(config.option.tier or ()):
+            leftovers.remove_all()
 
 
 @pytest.hookimpl(optionalhook=True)

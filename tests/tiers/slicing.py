@@ -45,7 +45,12 @@ def _queues(cases, changed_files, affected_modules, turn):
     members = defaultdict(list)
     for case in sorted(cases):
         members[features.of_case(case)].append(case)
-    changed = [pair for file in changed_files for pair in features.of_file(file) if pair in members]
+    product_first = sorted(changed_files, key=lambda file: file.startswith("tests/"))
+    # A feature whose cases are all `matrix_only` there is represented by the failover, which most code takes part in.
+    wanted = (pair for file in product_first for pair in features.of_file(file))
+    changed = [
+        pair for pair in (pair if pair in members else ("failover", pair[1]) for pair in wanted) if pair in members
+    ]
     ranks = {name: rank for rank, name in enumerate(affected_modules)}
     return [
         sorted(_rotated(members[pair], turn, _CASE_STEP), key=lambda case: ranks.get(module(case), len(ranks)))

@@ -1,11 +1,16 @@
 """Decisions from Patroni's answers: the standby for a switchover, and which promotion was a failover."""
 
 from datetime import UTC, datetime
+from unittest.mock import Mock
 
 import pytest
 
 from haop.engines.nodes import choose
+from haop.engines.patroni import findings
 from haop.engines.patroni.roles import is_worth_waiting, ready
+from haop.errors import ConnectionFailed
+from haop.model.finding import Severity
+from haop.model.service import Endpoint
 from haop.project import Event
 from haop.project.audit import promotions
 from tests.observed import cluster, primary, standby, stopped
@@ -64,3 +69,12 @@ def test_a_promotion_is_a_failover_unless_a_command_asked_for_it_or_the_primary_
         (at(4), "promotion", "db1"),
         (at(5), "failover", "db3"),
     ]
+
+
+@pytest.mark.parametrize(("has_quorum", "severity"), [(True, Severity.WARNING), (False, Severity.INFO)])
+def test_etcd_that_cannot_be_read_is_a_gap_and_not_the_end_of_its_findings(monkeypatch, has_quorum, severity):
+    nodes = Mock(voters=lambda: [Endpoint("h1", 2379)])
+    monkeypatch.setattr(findings.client, "has_quorum", lambda *_: has_quorum)
+    monkeypatch.setattr(findings.client, "read_prefix", Mock(side_effect=ConnectionFailed("no answer")))
+    found = findings.differences(nodes, Mock(nodes=()))
+    assert [(each.code, each.severity) for each in found] == [("not-examined", severity)]

@@ -8,11 +8,10 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 from subprocess import PIPE
-from tempfile import TemporaryDirectory, gettempdir
 
 import pytest
 
-from tests.tiers import durations, features, slicing
+from tests.tiers import durations, features, leftovers, slicing
 from tests.tiers.durations import Durations
 
 ROOT = Path(__file__).parents[2]
@@ -93,6 +92,7 @@ def test_the_slice_does_not_depend_on_the_order_of_collection():
         (["haop/pooler/feature.py"], {("pooler", "local"), ("pooler", "compose"), ("pooler", "hosts")}),
         (["templates/backup/restore.sh"], {("backup", "local"), ("backup", "compose"), ("backup", "hosts")}),
         (["docs/backups.md", "compose/pgbouncer/Dockerfile"], {("pooler", "compose"), ("pooler", "hosts")}),
+        (["tests/backup/test_a.py", "haop/pooler/hosts.py"], {("pooler", "hosts")}),
         (["haop/backup/hosts.py", "haop/pooler/feature.py"], {("backup", "hosts")}),
     ],
 )
@@ -105,6 +105,8 @@ def test_the_slice_begins_with_the_features_whose_code_changed(changed, first, t
     [
         ("haop/agent/keeper.py", ("failover", "hosts")),
         ("haop/agent/watcher.py", ("guard", "hosts")),
+        ("haop/cli/commands/restore.py", ("backup", "local")),
+        ("haop/docker/containers.py", ("cluster", "hosts")),
         ("compose/patroni/Dockerfile", ("cluster", "hosts")),
         ("templates/node/rewind.sh", ("failover", "local")),
         ("templates/adoption/steps.sh", ("adoption", "compose")),
@@ -114,6 +116,12 @@ def test_the_slice_begins_with_the_features_whose_code_changed(changed, first, t
 def test_templates_and_container_programs_belong_to_a_feature(file, pair):
     assert (ROOT / file).exists()
     assert pair in features.of_file(file)
+
+
+def test_the_failover_stands_for_a_changed_feature_that_has_no_case():
+    case = "tests/hosts/test_manual_failover.py::test_0"
+    for turn in range(6):
+        assert choose(["haop/agent/watcher.py"], turn=turn, seconds=70, cases=[*CASES, case])[0] == case
 
 
 def test_an_affected_module_stands_for_its_feature():
@@ -160,7 +168,7 @@ def run_pytest(folder, *options):
     (folder / "test_suite.py").write_text(SUITE)
     (folder / ".gitignore").write_text("results.jsonl\nfixed\n__pycache__/\n.pytest_cache/\n")
     argv = (sys.executable, "-m", "pytest", "-p", "tests.tiers.plugin", "-v", *options)
-    environment = {"TMPDIR": gettempdir(), "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    environment = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(argv, cwd=folder, env=environment, capture_output=True, text=True, check=False)
     lines = [line.split() for line in done.stdout.splitlines() if line.startswith("test_suite.py::") and "%]" in line]
     return done.returncode, [words[0].partition("::test_")[2] for words in lines]
@@ -189,14 +197,15 @@ def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])
 
 
-def test_a_resumed_run_removes_only_what_a_dead_run_has_left(tmp_path):
+def test_only_what_a_dead_run_has_left_is_removed(tmp_path):
     with subprocess.Popen(("true",)) as ended:
         pass
+    folders = [tmp_path / f"haop-test-{owner}-a" for owner in (ended.pid, os.getpid())]
     with ExitStack() as stack:
-        folders, servers = [], []
-        for owner in (ended.pid, os.getpid()):
-            folders.append(Path(stack.enter_context(TemporaryDirectory(prefix=f"haop-test-{owner}-"))))
-            servers.append(stack.enter_context(subprocess.Popen(("sh", "-c", "read -r _", folders[-1]), stdin=PIPE)))
-        run_pytest(tmp_path, "--resume=results.jsonl", "--tier=quick")
+        servers = []
+        for folder in folders:
+            folder.mkdir()
+            servers.append(stack.enter_context(subprocess.Popen(("sh", "-c", "read -r _", folder), stdin=PIPE)))
+        leftovers.remove_all([tmp_path])
         assert [folder.exists() for folder in folders] == [False, True]
         assert (servers[0].wait(), servers[1].poll()) == (-signal.SIGKILL, None)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from haop.engines.patroni import cuts, etcd_members, lag, survey
@@ -27,6 +28,7 @@ _FULL = Finding(
 )
 
 _HEALTH_SECONDS = 1.0
+_STORED = "the state in etcd"
 
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
@@ -157,34 +159,39 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
     # A host that is known to be unreachable has already cost one timeout.
     gone = {node.endpoint.host for node in status.nodes if node.service.state is State.UNKNOWN}
     addresses = (address for address in nodes.voters() if address.host not in gone)
-    if not (
-        endpoint := next(
-            (each for each in addresses if client.has_quorum(each, nodes.project.tls, _HEALTH_SECONDS)), None
+    endpoint = next((each for each in addresses if client.has_quorum(each, nodes.project.tls, _HEALTH_SECONDS)), None)
+    # Without a finding about the gap, the alerts of what etcd holds would count as solved.
+    if endpoint:
+        try:
+            yield from _stored_in_etcd(nodes, status, endpoint)
+        except ConnectionFailed as error:
+            yield not_examined(_STORED, error.message)
+    elif status.primary:  # a member that is down is reported as such; a slow one is no danger
+        yield replace(not_examined(_STORED, "no member has answered with a quorum"), severity=Severity.INFO)
+
+
+def _stored_in_etcd(nodes: PatroniNodes, status: ClusterStatus, endpoint: Endpoint) -> Iterator[Finding]:
+    keys = survey.EtcdKeys(client.read_prefix([endpoint], nodes.project.tls, nodes.key()))
+    for name, address in keys.misplaced(nodes.spec).items():
+        yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
+    yield from _failed_fences(nodes.spec, keys)
+    yield from lag.findings(status, keys)
+    yield from cuts.findings(nodes.spec, keys)
+    found = {member.url: member for member in etcd_members.list_members([endpoint], nodes.project.tls)}
+    wanted = etcd_members.urls(nodes)
+    more = [
+        f"has {each.name or 'a learner'} at {each.endpoint.host}"
+        for url, each in found.items()
+        if url not in wanted.values()
+    ]
+    fewer = [f"lacks {name}" for name, url in wanted.items() if url not in found or not found[url].joined]
+    if more or fewer:
+        yield Finding(
+            code="etcd-members-differ",
+            severity=Severity.WARNING,
+            message=f"the members of etcd are not those of haop.toml: it {' and '.join((*more, *fewer))}",
+            hint="haop up",
         )
-    ):
-        return
-    with suppress(ConnectionFailed):
-        keys = survey.EtcdKeys(client.read_prefix([endpoint], nodes.project.tls, nodes.key()))
-        for name, address in keys.misplaced(nodes.spec).items():
-            yield _misplaced(nodes.spec, name, address, is_leader=name == keys.leader)
-        yield from _failed_fences(nodes.spec, keys)
-        yield from lag.findings(status, keys)
-        yield from cuts.findings(nodes.spec, keys)
-        found = {member.url: member for member in etcd_members.list_members([endpoint], nodes.project.tls)}
-        wanted = etcd_members.urls(nodes)
-        more = [
-            f"has {each.name or 'a learner'} at {each.endpoint.host}"
-            for url, each in found.items()
-            if url not in wanted.values()
-        ]
-        fewer = [f"lacks {name}" for name, url in wanted.items() if url not in found or not found[url].joined]
-        if more or fewer:
-            yield Finding(
-                code="etcd-members-differ",
-                severity=Severity.WARNING,
-                message=f"the members of etcd are not those of haop.toml: it {' and '.join((*more, *fewer))}",
-                hint="haop up",
-            )
 
 
 def _failed_fences(spec: ClusterSpec, keys: survey.EtcdKeys) -> Iterator[Finding]:
