@@ -5,7 +5,7 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-PARTS = ("__init__.py", "py.typed", "model", "django")
+PARTS = ("__init__.py", "py.typed", "errors.py", "model", "django")
 
 
 class KitFiles(BuildHookInterface):

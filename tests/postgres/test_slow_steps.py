@@ -101,17 +101,20 @@ def test_clone_that_stands_still_ends_with_an_error(slow: Cluster, monkeypatch: 
 
 
 def test_clone_that_loses_its_slot_names_the_limit(slow: Cluster) -> None:
-    lost = "SELECT 1 FROM pg_replication_slots WHERE wal_status = 'lost'"
-
-    def write_wal() -> object:
-        support.sql(slow, "db1", "SELECT pg_logical_emit_message(true, 'x', 'x'), pg_switch_wal()")
-        support.sql(slow, "db1", "CHECKPOINT")
-        return support.sql(slow, "db1", lost)
-
-    with ThreadPoolExecutor(1) as pool:
+    # The checkpoint ends the slot's WAL sender and waits for it, which waits for the frozen receiver to read the error.
+    invalidating = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'ReplicationSlotDrop'"
+    with ThreadPoolExecutor(2) as pool:
         rebuild = pool.submit(rejoin.rebuild, slow, "db2", Quiet())
         with frozen_clone(slow, slice(1, None)):
-            wait_until(write_wal, deadline=60, waiting_for="the slot to be lost")
+            for _ in range(7):
+                support.sql(slow, "db1", "SELECT pg_logical_emit_message(true, 'x', 'x'), pg_switch_wal()")
+            checkpoint = pool.submit(support.sql, slow, "db1", "CHECKPOINT")
+            wait_until(
+                lambda: checkpoint.done() or support.sql(slow, "db1", invalidating),
+                deadline=20,
+                waiting_for="the slot to be invalidated",
+            )
+        checkpoint.result()
         with pytest.raises(HaopError, match=r"rebuild of db2 failed: .*max_slot_wal_keep_size"):
             rebuild.result(120)
 
