@@ -87,6 +87,9 @@ POINTS = {
 @pytest.mark.parametrize("point", POINTS)
 @pytest.mark.differs("compose", cases="restore_recovering|nodes_stopped|recovering_ctrl_c")  # a container is left
 @pytest.mark.differs("hosts", cases="history_ended|nodes_stopped|primary_started")  # Patroni's state in etcd
+@pytest.mark.sampled(
+    cases="local-restore_(recovering|history|nodes|primary)|local-drill_recovering]|compose-restore_nodes|hosts-restore_nodes"
+)
 def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
     command, at, number = POINTS[point]
     interrupt_and_recover(shared, haop, command, at, number=number)

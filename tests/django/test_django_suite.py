@@ -67,6 +67,7 @@ def failures(source: Path, cluster: Cluster, engine: str) -> tuple[int, set[str]
 
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("engine", [KIT, DJANGO])
+@pytest.mark.slow
 def test_django_test_suite_passes_with_either_backend(plain: Cluster, source: Path, engine: str) -> None:
     support.sql(
         plain, support.primary_of(plain), "ALTER ROLE shop CREATEDB; GRANT CONNECT ON DATABASE postgres TO shop"

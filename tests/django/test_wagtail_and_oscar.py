@@ -82,6 +82,7 @@ def await_saved_names(seen: Tally, more: int) -> None:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("what", [WAGTAIL, OSCAR], ids=lambda what: what.name)
+@pytest.mark.sampled(cases="wagtail")
 def test_wagtail_and_oscar_answer_during_failover(shop: Cluster, folder: Path, what: Packaged) -> None:
     installed = install(what, shop, folder)
     with served(shop, application="shopsite", folder=installed.folder, environment=installed.environment) as site:

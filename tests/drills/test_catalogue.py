@@ -55,6 +55,7 @@ def shop(runtime: str) -> Iterator[Cluster]:
 )
 @pytest.mark.differs("compose", cases="pause|power-cut|guard-killed|started-by-hand")  # Docker's faults and fence
 @pytest.mark.differs("hosts", cases="kill|stop|pause|crash|power-cut|rolling-restart|standby|started-by-hand")
+@pytest.mark.sampled(cases="local-|hosts-(kill|power|etcd)|compose-(pause|partition|power)")
 def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, name: str) -> None:
     if intent.read(shop.project):  # a failed drill must not fail all later cases
         up(shop, Quiet())

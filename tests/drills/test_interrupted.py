@@ -143,6 +143,7 @@ def shop(runtime: str) -> Iterator[Shop]:
 
 @pytest.mark.parametrize("point", POINTS)
 @pytest.mark.differs("compose", cases="primary_paused|primary_fenced")  # Docker keeps the pause and the fence
+@pytest.mark.sampled(cases="recorded|paused|local-primary_fenced|promoted")
 def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
     fault, at = POINTS[point]
     content = shop.order()

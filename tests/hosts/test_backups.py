@@ -44,6 +44,7 @@ def test_archive_follows_switchover_and_table_is_restored(haop: Haop, shop: Clus
     assert restored_rows(shop, Target()) == {*range(1, 6)}
 
 
+@pytest.mark.slow
 def test_restore_drill_loses_no_write(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", str(shop.project.root), "drill", "restore", "--yes", "--json")
     assert done.code == 0, done.err
@@ -78,6 +79,7 @@ def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> No
     await_archived(shop)
 
 
+@pytest.mark.slow
 def test_only_an_emptied_repository_is_reported_as_reinitialised(haop, shop):
     """Patroni creates the archive's slot, so the slot does not show that there was an archive."""
     where = ("-C", str(shop.project.root))

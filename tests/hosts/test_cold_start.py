@@ -59,6 +59,7 @@ def test_etcd_is_rebuilt_after_quorum_loss_while_primary_runs(site):
         assert (clients.lost(), clients.two_primaries()) == (set(), [])
 
 
+@pytest.mark.slow
 def test_a_node_that_was_off_gets_the_new_passwords(site):
     machine = site.machine(standbys(site)[0])
     machine.power_off()
@@ -68,12 +69,14 @@ def test_a_node_that_was_off_gets_the_new_passwords(site):
     site.ok("up")
 
 
+@pytest.mark.slow
 def test_passwords_can_change_while_the_cluster_is_down(site):
     site.ok("down")
     site.rotate_passwords()
     site.ok("up")
 
 
+@pytest.mark.slow
 def test_outdated_env_is_reported(site, tmp_path):
     own, other = site.root, shutil.copytree(site.root, tmp_path / "other", ignore=shutil.ignore_patterns("*.sock"))
     site.rotate_passwords()
@@ -92,6 +95,7 @@ def test_outdated_env_is_reported(site, tmp_path):
     assert "haop join" in found["env-outdated"]["hint"]
 
 
+@pytest.mark.slow
 def test_paused_cluster_shuts_down_cleanly_and_up_reports_the_pause(site):
     primary = site.primary
     site.ok("guard", "pause")

@@ -162,6 +162,7 @@ def test_logs_include_etcd(command, docker):
     assert {"db1", "etcd-h1", "haop"} <= {each["node"] for each in json_lines(command("logs", "--json"))}
 
 
+@pytest.mark.slow
 def test_a_watcher_defragments_etcd(shop, docker):
     revision = bloat_etcd(shop)
     ask_etcd(shop, "kv/compaction", revision=revision, physical=True)  # as etcd does every hour
@@ -176,6 +177,7 @@ def test_a_watcher_defragments_etcd(shop, docker):
     wait_until(lambda: max(etcd_sizes(shop)) < 4 * MB, deadline=60, pause=0.5, waiting_for="etcd's files to shrink")
 
 
+@pytest.mark.slow
 def test_etcd_nospace_alarm_blocks_commands_until_doctor_clears_it(shop, command):
     bloat_etcd(shop)
     member = ask_etcd(shop, "maintenance/status")["header"]["member_id"]
@@ -216,6 +218,7 @@ def test_pause_by_another_operator_shows_in_events_and_status(shop, command, hao
         assert command("guard", "resume").code == 0
 
 
+@pytest.mark.slow
 def test_a_switchover_waits_for_a_standby_that_is_starting(shop, command, docker):
     name = support.standby_of(shop)
     docker("restart", name)
@@ -244,6 +247,7 @@ def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
     assert "disk-full" not in findings_by_code(shop)
 
 
+@pytest.mark.slow
 def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
     primary = support.primary_of(shop)
 

@@ -97,6 +97,7 @@ def test_primary_that_only_its_clients_reach_acknowledges_nothing_beside_the_new
     print(f"write gap: {clients.longest_gap:.1f} s")
 
 
+@pytest.mark.slow
 def test_old_leader_with_a_stale_view_of_etcd_is_not_promoted_again(site):
     """Its own member of etcd stays cut off and still shows its key; its lease is renewed through another member."""
     old, others, cluster = site.primary, standbys(site), site.cluster
@@ -125,6 +126,7 @@ def test_old_leader_with_a_stale_view_of_etcd_is_not_promoted_again(site):
         assert (clients.lost(), clients.two_primaries()) == (set(), [])
 
 
+@pytest.mark.slow
 def test_cuts_end_if_the_old_leader_takes_its_key_back(site):
     old, others = site.primary, standbys(site)
     before, lifted = logged(site, others, ENDED), logged(site, others, "no longer cut off")
@@ -138,6 +140,7 @@ def test_cuts_end_if_the_old_leader_takes_its_key_back(site):
     assert survey.read(site.cluster.engine).leader == old
 
 
+@pytest.mark.slow
 def test_one_vote_ends_nothing_and_its_node_waits_for_the_cut_after_a_reboot(site):
     old, (lone, _) = site.primary, standbys(site)
     with Clients(site) as clients, site.deaf(old, [lone], "tcp dport 5432"):
@@ -178,6 +181,7 @@ def test_cut_outlasts_a_reload_of_the_firewall_and_status_shows_it(site):
     site.ok("up")
 
 
+@pytest.mark.slow
 def test_failing_nft_is_a_finding_until_it_works_again(site):
     node = standbys(site)[0]
     docker(site, node, "exec", watcher(site, node), "mv", "/usr/sbin/nft", "/usr/sbin/gone")

@@ -48,6 +48,7 @@ def test_fourth_host_is_added_and_primarys_host_is_removed(site):
     assert not list((removed.folder / "docker" / "volumes").glob(f"{site.name}_*"))
 
 
+@pytest.mark.slow
 def test_host_without_node_keeps_only_its_etcd_member(site):
     node = next(node for node in site.nodes if node != site.primary)
     host = site.nodes.pop(node)
@@ -69,6 +70,7 @@ def test_a_lost_host_is_replaced_by_one_at_another_address(site):
     assert timeline(site) == before
 
 
+@pytest.mark.slow
 def test_the_primarys_machine_is_replaced_while_it_runs(site):
     before, name = timeline(site), site.nodes[site.primary]
     former, site.hosts[name] = site.hosts[name], site.spare()
@@ -77,6 +79,7 @@ def test_the_primarys_machine_is_replaced_while_it_runs(site):
     assert (site.containers(former), timeline(site)) == (set(), before + 1)
 
 
+@pytest.mark.slow
 def test_the_primarys_machine_gets_another_address_and_keeps_its_data(site):
     before, primary = timeline(site), site.primary
     marker = site.machine(primary).folder / "docker" / "volumes" / f"{site.name}_{primary}" / "_data" / "marker"
@@ -104,6 +107,7 @@ def test_change_that_risks_etcd_quorum_is_refused(site):
     site.await_health()
 
 
+@pytest.mark.slow
 def test_all_addresses_change_while_the_cluster_is_down(site):
     site.ok("down")
     for machine in site.hosts.values():

@@ -123,6 +123,7 @@ def test_a_former_primary_without_commits_raises_no_alarm(haop, shop):
     assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
 
 
+@pytest.mark.slow
 def test_commits_of_a_standby_that_was_ahead_are_reported(haop, shop):
     old, ahead, behind = names(shop)
     withhold_wal(shop, behind)
@@ -188,6 +189,7 @@ def test_a_lag_prevents_the_failover_and_the_accepted_loss_is_reported_once(haop
     assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
 
 
+@pytest.mark.slow
 def test_a_higher_limit_allows_that_failover(haop, shop):
     config = shop.project.root / "haop.toml"
     config.write_text(
@@ -221,6 +223,7 @@ def test_with_sync_a_commit_that_was_waiting_raises_no_alarm(haop, shop):
     assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
 
 
+@pytest.mark.slow
 def test_a_former_primary_that_is_removed_before_it_has_rejoined_may_have_lost_commits(haop, folder):
     with support.running(support.make_project(folder / "other", runtime="hosts", nodes=3)) as cluster:
         old = support.primary_of(cluster)

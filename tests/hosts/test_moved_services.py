@@ -57,6 +57,7 @@ def await_upload(cluster):
 
 
 @pytest.mark.parametrize("lost", [False, True], ids=["back", "accept-loss"])
+@pytest.mark.sampled(cases="back]")
 def test_services_follow_the_move_and_the_way_back(haop, folder, lost):
     require_compose()
     address = docker_bridge_address()
@@ -93,6 +94,7 @@ def test_services_follow_the_move_and_the_way_back(haop, folder, lost):
             assert not [title for title in receiver.titles() if title.endswith("is the primary now")]
 
 
+@pytest.mark.slow
 def test_edits_after_a_declined_move_take_effect_before_writes_stop(haop, folder):
     def decline():
         raise Refused("no")
@@ -131,6 +133,7 @@ def test_edited_project_whose_repository_cannot_be_created_is_refused_unchanged(
         write(old, 11, 11)
 
 
+@pytest.mark.slow
 def test_service_whose_image_the_hosts_cannot_get_is_named_and_the_move_succeeds(haop, folder):
     """Only this machine has the image: no registry listens on that port of the hosts."""
     with machines(3) as hosts, Store(docker_bridge_address()).running() as store:

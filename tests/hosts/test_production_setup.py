@@ -178,6 +178,7 @@ def test_pg_hba_keeps_other_operators_and_up_admits_a_new_address(rented):
     assert "no pg_hba.conf entry" in rented.application().stderr
 
 
+@pytest.mark.slow
 def test_each_node_has_its_hosts_watchdog_and_doctor_checks_it(rented):
     checks = json.loads(rented.haop("doctor", "--json").stdout)["checks"]
     (found,) = (check["findings"] for check in checks if check["code"] == "watchdog-unusable")
@@ -189,6 +190,7 @@ def test_each_node_has_its_hosts_watchdog_and_doctor_checks_it(rented):
         assert (refused.returncode, f"h2 has no device {WATCHDOG}" in refused.stderr) == (2, True), refused
 
 
+@pytest.mark.slow
 def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
     def reaches(port):
         return on(rented.other, sys.executable, "-c", CONNECT, rented.hosts[0].address, port).returncode == 0
@@ -223,6 +225,7 @@ def test_everything_works_behind_the_firewall_that_doctor_prints(rented):
     succeeded(rented.haop("up", "--yes", "--prune"))
 
 
+@pytest.mark.slow
 def test_moved_cluster_admits_no_other_address_and_moves_back(rented):
     rented.cluster.runtime.down(volumes=True, report=print)
     for host in rented.hosts:

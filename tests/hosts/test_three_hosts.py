@@ -193,6 +193,7 @@ def test_three_hosts_refuse_only_the_drills_that_need_a_guard_or_a_backup(lab):
 
 
 @pytest.mark.parametrize("drill", ON_THREE_HOSTS)
+@pytest.mark.sampled(cases="partition]|host-down|etcd-majority")
 def test_a_drill_over_hosts_loses_no_acknowledged_write(
     haop: Haop, lab: tuple[Cluster, list[Host]], drill: str
 ) -> None:
@@ -211,6 +212,7 @@ def test_a_drill_over_hosts_loses_no_acknowledged_write(
 
 
 @pytest.mark.parametrize("drill", ["partition", "host-down"])
+@pytest.mark.sampled(cases="partition")
 def test_drill_fault_expires_if_haop_is_killed(lab: tuple[Cluster, list[Host]], drill: str) -> None:
     cluster, _ = lab
     support.await_health(cluster)
@@ -280,6 +282,7 @@ def test_restart_leaves_a_backup_service_with_a_new_host_to_up(site, tmp_path):
     assert (after_restart, after_up) == ([True, False], [False, True])
 
 
+@pytest.mark.slow
 def test_failed_build_on_one_host_stops_no_watcher_on_another(site, monkeypatch):
     def build(compose, services, *_):
         if any(service.name == "watch-h2" for service in services):

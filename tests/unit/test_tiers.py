@@ -51,6 +51,9 @@ def test_rest(): assert pathlib.Path("fixed").exists()
 @pytest.mark.matrix_only
 def test_large(): pass
 
+@pytest.mark.slow
+def test_long(): pass
+
 @pytest.mark.soak_only
 def test_random(): pass
 """
@@ -191,7 +194,7 @@ def test_the_matrix_repeats_a_test_only_where_it_differs_and_the_soak_has_the_re
 
 def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     code, first = run_pytest(tmp_path, "--resume=results.jsonl")
-    assert (code, len(first)) == (1, 21)
+    assert (code, len(first)) == (1, 22)
     (tmp_path / "fixed").touch()
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])

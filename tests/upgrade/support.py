@@ -149,10 +149,12 @@ def writing(cluster, **address):
     ledger, sessions = Ledger(), []
 
     def write():
+        begun = time.monotonic()
         try:
             sessions[:] = sessions or [psycopg.connect(**login, target_session_attrs="read-write", autocommit=True)]
         except psycopg.OperationalError as error:
-            ledger.refused.append(str(error))
+            if time.monotonic() - begun < 10:  # the endpoint holds a client for a limited time, however long the outage
+                ledger.refused.append(str(error))
             return
         try:
             token = time.monotonic_ns()

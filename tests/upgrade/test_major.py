@@ -34,6 +34,7 @@ STEPS = [
 
 @pytest.mark.matrix_only
 @pytest.mark.parametrize(("runtime", "before", "after", "method"), STEPS, indirect=["runtime"])
+@pytest.mark.sampled(cases="15-16-dump|17-19-link|17-18-dump")
 def test_upgrade_with_300_tables_loses_nothing(runtime, before, after, method):
     """Prints the times; benchmarks, not tests, judge them."""
     options = (*to(runtime, after), *(["--by-dump"] if method == "dump" else []))
