@@ -213,8 +213,8 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
     made = [Host(number, network, folder, dockerd) for number in range(1, count + 1)]
     ssh = _SSH / f"{network.name}.conf"
     with ExitStack() as stack:
-        stack.enter_context(network.running())
         stack.callback(shutil.rmtree, folder, ignore_errors=True)
+        stack.enter_context(network.running())
         for name in ("id", "host_key"):
             run(("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(folder / name)))
         key = (folder / "host_key.pub").read_text()
