@@ -301,7 +301,8 @@ def test_stalled_watcher_keeps_live_leader_key_and_failover_is_logged(shop, comm
         )
 
     def links_to_etcd():
-        process = shop.runtime.containers(watcher).inspect(watcher)["State"]["Pid"]
+        init = shop.runtime.containers(watcher).inspect(watcher)["State"]["Pid"]
+        process = run((*machine.inside, "cat", f"/proc/{init}/task/{init}/children")).stdout.strip()
         links = run((*machine.inside, "ss", "-Htnp", "dport", "2379")).stdout.splitlines()
         return {link.split()[3] for link in links if f"pid={process}," in link}
 

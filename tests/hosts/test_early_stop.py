@@ -45,11 +45,19 @@ def stack() -> Iterator[Cluster]:
             yield cluster
 
 
+def await_program(container):
+    """Docker reports the start before its init has a handler. A signal that is lost until then is not haop's loss."""
+    if container["HostConfig"].get("Init"):
+        children = Path("/proc/{0}/task/{0}/children".format(container["State"]["Pid"]))
+        wait_until(children.read_text, deadline=30, pause=0.001, waiting_for="the child of Docker's init")
+
+
 def stop_after_each_delay(cluster, name, delays=DELAYS):
     containers = cluster.runtime.containers(name)
     cluster.runtime.stop(name)
     for delay in delays:
         containers.start(name)
+        await_program(containers.inspect(name))
         time.sleep(delay)
         containers.stop(name, 30)
         assert containers.inspect(name)["State"]["ExitCode"] != KILLED, f"{name} ignored a stop after {delay} s"

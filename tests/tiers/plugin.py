@@ -101,6 +101,16 @@ def in_slice(root, items):
     return {item for item in items if item.nodeid in chosen}
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item):
+    """A run may be killed, and the one that resumes it does not repeat the case."""
+    if "HAOP_COVERAGE" in os.environ and not item.get_closest_marker("quick"):
+        import coverage
+
+        if measuring := coverage.Coverage.current():
+            measuring.save()
+
+
 def pytest_collection_finish(session):
     print_slice(session.config, [item.nodeid for item in session.items])
 
