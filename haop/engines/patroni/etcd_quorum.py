@@ -106,7 +106,10 @@ def _recover(
     addresses = {urls[name] for name in answering}
     lost = [each for each in lists[first] if f"{VOTER}{each.name}" not in reached and each.url not in addresses]
     if _is_majority({each.url for each in lost}, lists[first]):
-        raise Refused(f"etcd has no majority without {' and '.join(each.name for each in lost)}", hint=_LOST_HOSTS_HINT)
+        raise _no_majority_without([each.name for each in lost])
+    # The list may be behind: a member that starts applies the changes of its log one by one, and may lack the last.
+    if 2 * len(silent := _silent_hosts(nodes, answering)) > len(nodes.spec.voters):
+        raise _no_majority_without(silent)
     for orphan in orphans:
         nodes.runtime.stop(nodes.hosts.name_of(orphan))
     force_single_member(nodes, services[first], [name for name in answering if name != first], progress)
@@ -114,6 +117,14 @@ def _recover(
     for key in ("status", election.ABANDONED_KEY):
         client.delete(nodes.voters(), nodes.project.tls, nodes.key(key))
     record(nodes.project, "recover etcd", f"{first} went on alone: most members had lost their data or addresses")
+
+
+def _silent_hosts(nodes: PatroniNodes, answering: Collection[str]) -> list[str]:
+    return [name.removeprefix(VOTER) for name in nodes.spec.voters if name not in answering]
+
+
+def _no_majority_without(hosts: Sequence[str]) -> Refused:
+    return Refused(f"etcd has no majority without {' and '.join(hosts)}", hint=_LOST_HOSTS_HINT)
 
 
 def force_single_member(nodes: PatroniNodes, service: Service, others: Collection[str], progress: Progress) -> None:
@@ -140,7 +151,7 @@ def _bootstrap(
 ) -> tuple[str, ...]:
     """Bootstrap a new etcd cluster. A new token keeps out members of the old cluster, whose hosts may be down."""
     if 2 * len(answering) <= len(nodes.spec.voters):
-        silent = " and ".join(name.removeprefix(VOTER) for name in nodes.spec.voters if name not in answering)
+        silent = " and ".join(_silent_hosts(nodes, answering))
         raise Refused(f"{silent} do not answer: without them etcd has no majority", hint="start them; then: haop up")
     new = {"initial-cluster-state": "new", "initial-cluster-token": f"{nodes.spec.name}-{secrets.token_hex(4)}"}
     observed = nodes.observe()
