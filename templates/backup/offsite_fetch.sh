@@ -31,7 +31,8 @@ find_objects() {
         }' | sort >"$state/objects"
 }
 
-download() {  # lines of $state/objects, from the input; a folder, in which the files get their names
+# Copies the lines of $state/objects on its input. With a second argument, a missing object is no error, and creates that file.
+download() {  # a folder, in which the files get their names
     cat >"$state/wanted"
     cut -d ' ' -f 2 "$state/wanted" >"$state/sources"
     mkdir -p "$1"
@@ -40,6 +41,7 @@ download() {  # lines of $state/objects, from the input; a folder, in which the 
     while read -r name object _; do
         if [ ! -f "$1/$object" ]; then
             case $name in *.partial.gz) continue ;; esac  # see fetch
+            if [ "${2:-}" ]; then : >"$2"; continue; fi
             refuse "the offsite store lists $object, and does not give it"
         fi
         if [ "$name" != "$object" ]; then mv "$1/$object" "$1/$name"; fi
@@ -54,9 +56,15 @@ objects_of_line() {  # a line's name: prints its entries of $state/objects. Sets
     awk -v prefix="$prefix" 'prefix ? index($1, prefix) == 1 : $1 !~ /^lines\//' "$state/objects"
 }
 
-list() {  # prints each line in the format of `backup.sh state`
+download_small() {  # the second argument of download
+    rm -rf "$state/small"
     find_objects
-    awk -v small="$small" '$1 ~ small && $1 !~ /README/' "$state/objects" | download "$state/small"
+    awk -v small="$small" '$1 ~ small && $1 !~ /README/' "$state/objects" | download "$state/small" "${1:-}"
+}
+
+list() {  # prints each line in the format of `backup.sh state`
+    download_small "$state/pruned"
+    if [ -f "$state/pruned" ]; then download_small; fi  # the service has deleted a file since it was listed
     for each in original $(sed -n 's|^lines/\([^/]*\)/.*|\1|p' "$state/objects" | uniq); do
         objects_of_line "$each" >"$state/line"
         echo "line $each $(sanitised_line 2>/dev/null <"$state/small/${prefix}writer" | cut -d ' ' -f 2,3)"

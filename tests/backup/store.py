@@ -11,10 +11,13 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
+from moto.s3.models import FakeKey
 from werkzeug.serving import make_server
 
 KEY_ID, KEY, BUCKET = "AKIATEST", "a/secret+key", "backups"
 _SKEW = timedelta(minutes=15)  # Amazon's limit
+# For each list of versions moto copies the contents of all objects, and keeps the copies: gigabytes in one module.
+FakeKey.__deepcopy__ = lambda self, _: self
 
 
 class Store:
