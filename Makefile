@@ -29,7 +29,7 @@ test: $(STAMP) ## Those tests, and one on real servers for each promise of the R
 # Both go on where they were interrupted; PIECE=tests/backup runs a part.
 matrix: $(STAMP) ## Every test, on each runtime and version where the code differs; measures coverage
 	cp tests/tiers/a0_coverage.pth .venv/lib/python3*/site-packages/
-	HAOP_COVERAGE="$(CURDIR)" $(PYTEST) --numprocesses 4 --tier matrix --resume matrix.jsonl $(PIECE)
+	HAOP_COVERAGE="$(CURDIR)" $(PYTEST) --numprocesses 3 --tier matrix --resume matrix.jsonl $(PIECE)
 	$(BIN)/coverage combine --quiet --append
 	$(BIN)/coverage report
 

@@ -232,6 +232,7 @@ def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
 @pytest.mark.every_engine
 @pytest.mark.core
 @pytest.mark.differs("hosts")
+@pytest.mark.slow("hosts")
 def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)

@@ -69,6 +69,7 @@ def test_full_repository_blocks_no_write_and_loses_no_backup(runtime: str) -> No
 
 @pytest.mark.parametrize("state", ["full", "read-only"])
 @pytest.mark.differs("compose", cases="read-only")  # the repository is a mount
+@pytest.mark.slow("compose")
 def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
     with support.folder() as folder, small_folder(folder / "backups"):
         made = support.make_project(folder / "shop", runtime=runtime)
@@ -99,6 +100,7 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
 
 
 @pytest.mark.differs("compose")  # the room is measured in a volume
+@pytest.mark.slow("compose")
 def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, haop: Haop) -> None:
     with support.folder() as folder:
         cluster = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "backups")

@@ -146,6 +146,7 @@ def lose_all_disks(haop, cluster):
 
 @pytest.mark.every_engine
 @pytest.mark.differs("hosts")
+@pytest.mark.slow("hosts")
 def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop):
     where = ("-C", str(shop.project.root))
     start_offsite(haop, shop)
@@ -272,6 +273,7 @@ def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: St
 
 
 @pytest.mark.differs("compose")  # the image's shell and rclone delete
+@pytest.mark.slow("compose")
 def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Haop) -> None:
     config, home = shop.project.root / "haop.toml", repository(shop)
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))

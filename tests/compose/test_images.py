@@ -111,6 +111,7 @@ def test_a_copy_has_the_settings_but_does_not_archive(shop, haop):
         assert (support.sql(shop, "db1", archiving), support.sql(copy, "db1", archiving)) == ([("false",)], [])
 
 
+@pytest.mark.slow
 def test_unreadable_or_failing_init_script_prevents_cluster_creation(folder, haop):
     made = with_scripts(support.make_project(folder / "shop", runtime="compose"), {"1.sh": b""})
     home = made.project.root / "initdb.d"
@@ -131,6 +132,7 @@ def test_unreadable_or_failing_init_script_prevents_cluster_creation(folder, hao
 
 
 @pytest.mark.parametrize(("database", "owner"), [("postgres", "My-App"), ("2nd.shop-DB", "postgres")])
+@pytest.mark.sampled(cases="2nd")
 def test_database_and_owner_can_have_any_name(folder, database, owner):
     with stacks.cleaned_up(support.make_project(folder / "shop", runtime="compose")) as made:
         stacks.render_files(made)

@@ -107,6 +107,7 @@ def test_a_pair_survives_a_power_cut_in_either_order(folder: Path, major: int) -
             assert_rows_kept(cluster)
 
 
+@pytest.mark.slow
 def test_three_nodes_after_a_failover_survive_a_power_cut_in_any_order(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "shop", nodes=3) as cluster:
         insert_rows(cluster)
@@ -132,6 +133,7 @@ def test_three_nodes_after_a_failover_survive_a_power_cut_in_any_order(folder: P
             assert_rows_kept(cluster)
 
 
+@pytest.mark.slow
 def test_a_restart_of_each_container_changes_no_role(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop", redis=True) as cluster:
         insert_rows(cluster)
@@ -159,6 +161,7 @@ def test_compose_down_and_up_keep_roles_and_data(folder: Path, haop: Haop) -> No
 
 
 @pytest.mark.parametrize("new", [True, False], ids=["new", "reboot"])
+@pytest.mark.sampled(cases="reboot")
 def test_up_waits_for_a_stack_that_is_already_starting(folder: Path, new: bool) -> None:
     """An operator logs in after a power cut, and types `haop up` at once."""
     with stacks.cleaned_up(support.make_project(folder / "shop", runtime="compose")) as cluster:
@@ -219,6 +222,7 @@ def redis_reply(port: int, *commands: str) -> str:
 
 
 @pytest.mark.parametrize("durability", ["async", "sync"])
+@pytest.mark.sampled(cases="\\[sync")
 def test_a_new_cluster_boots_without_haop_and_up_finds_nothing_to_do(folder: Path, haop: Haop, durability: str) -> None:
     name, port = f"boot{random.randrange(10**6)}", support.free_ports(2)
     made = haop(
@@ -361,6 +365,7 @@ STALE = b"echo 1 >/var/run/postgresql/.s.PGSQL.5432.lock"
     ("7.sql", b"\\! " + STALE + b"\nSELECT 1 FROM nowhere;", b"CREATE TABLE done ();"),
     ("7.sh", STALE + b"\nexit 3", b'psql -U postgres -d "$POSTGRES_DB" -c "CREATE TABLE done ()"'),
 ], ids=["sql", "sh"])  # fmt: skip
+@pytest.mark.sampled(cases="sql]")
 def test_failed_init_script_is_reported_and_up_completes_after_fix(
     folder: Path, haop: Haop, script: str, bad: bytes, good: bytes
 ) -> None:
@@ -396,6 +401,7 @@ def test_node_waiting_for_primary_stops_without_sigkill(folder: Path) -> None:
         assert_stops_without_sigkill(cluster, "db2")
 
 
+@pytest.mark.slow
 def test_node_cloning_from_hung_primary_stops_without_sigkill(folder: Path) -> None:
     with stacks.up_and_running(folder / "shop") as cluster:
         support.sql(cluster, "db1", "CREATE TABLE large AS SELECT repeat('x', 500) FROM generate_series(1, 300000)")
@@ -418,6 +424,7 @@ def exists(kind: str, name: str) -> bool:
 
 
 @pytest.mark.parametrize("moment", ["creating", "initialising", "cloning"])
+@pytest.mark.sampled(cases="initialising")
 def test_next_up_completes_after_ctrl_c(folder: Path, moment: str) -> None:
     cluster = support.make_project(folder / "shop", runtime="compose")
     name = cluster.project.spec.name
@@ -480,6 +487,7 @@ def has_arrived(cluster: Cluster, table: str) -> bool:
     return support.sql(cluster, "db2", f"SELECT to_regclass('{table}') IS NOT NULL") == [(True,)]
 
 
+@pytest.mark.slow
 def test_two_clusters_run_side_by_side(folder: Path, haop: Haop) -> None:
     with stacks.up_and_running(folder / "one") as one, stacks.up_and_running(folder / "two") as two:
         assert one.project.spec.name != two.project.spec.name

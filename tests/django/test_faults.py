@@ -32,6 +32,7 @@ def rows(cluster: Cluster) -> set[object]:
 
 
 @pytest.mark.parametrize("way", CONNECTION_MODES)
+@pytest.mark.sampled(cases="persistent|asgi")
 def test_primary_kill_fails_no_read_and_writes_recover(shop: Cluster, way: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     with served(shop, threads=10, **CONNECTION_MODES[way]) as site:

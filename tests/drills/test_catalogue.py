@@ -55,7 +55,9 @@ def shop(runtime: str) -> Iterator[Cluster]:
 )
 @pytest.mark.differs("compose", cases="pause|power-cut|guard-killed|started-by-hand")  # Docker's faults and fence
 @pytest.mark.differs("hosts", cases="kill|stop|pause|crash|power-cut|rolling-restart|standby|started-by-hand")
-@pytest.mark.sampled(cases="local-|hosts-(kill|power|etcd)|compose-(pause|partition|power)")
+@pytest.mark.sampled(
+    cases="local-(kill|pause|power|start|guard|roll|standby|switch|part)|hosts-power|compose-partition]"
+)
 def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, name: str) -> None:
     if intent.read(shop.project):  # a failed drill must not fail all later cases
         up(shop, Quiet())
@@ -82,6 +84,7 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
 @pytest.mark.every_engine
 @pytest.mark.parametrize("name", ["restore"])
 @pytest.mark.differs("compose", "hosts")  # the copy runs in a container
+@pytest.mark.slow("hosts")
 def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)

@@ -154,6 +154,7 @@ def test_repeated_failovers_rejoin_with_and_without_rewind(shared: Cluster, repe
 
 @pytest.mark.every_engine
 @pytest.mark.differs("hosts")
+@pytest.mark.slow("hosts")
 def test_third_node_follows_the_new_primary(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
     with support.running(made) as cluster:

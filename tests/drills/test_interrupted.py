@@ -221,6 +221,7 @@ def test_drill_interrupted_before_the_fault_leaves_nothing(shop: Shop) -> None:
     "at", ["after recover from", "before set up roles", "before haop.drills.feature.finish"],
     ids=["recovered", "primary_started", "table_left"],
 )  # fmt: skip
+@pytest.mark.sampled(cases="primary_started")
 def test_a_heal_that_is_killed_is_completed_by_the_next(shop, at):
     kill_drill_and_heal(shop, at)
 

@@ -137,6 +137,7 @@ def test_failover_and_switchover_cost_one_reconnect(shop):
 
 
 @pytest.mark.differs("compose")
+@pytest.mark.slow("compose")
 def test_session_features_work_through_endpoint(shop):
     admin = shop.accounts.admin
     with connect(shop, options="-c statement_timeout=1234") as listener, connect(shop, login=admin) as other:
@@ -180,6 +181,7 @@ def test_login_warning_does_not_close_endpoint(shop):
 
 
 @pytest.mark.differs("compose")
+@pytest.mark.slow("compose")
 def test_read_endpoint_prefers_streaming_standby(shop):
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     await_routed_to(shop, standby, read=True)
@@ -253,6 +255,7 @@ def test_endpoint_avoids_older_timeline_until_rebuild(shop):
 
 
 @pytest.mark.differs("compose")
+@pytest.mark.slow("compose")
 def test_guard_restarts_killed_endpoint_in_drill(haop, shop):
     done = haop("-C", str(shop.project.root), "drill", "run", "endpoint-killed", "--yes", "--json")
     assert done.code == 0, done

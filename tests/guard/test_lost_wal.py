@@ -38,6 +38,7 @@ def shop(three: Cluster) -> Cluster:
 
 @pytest.mark.differs("compose", cases="guard")  # the reason is read from the container's log
 @pytest.mark.parametrize("by", ["guard", "up", "rejoin"])
+@pytest.mark.slow("compose")
 def test_standby_missing_wal_needs_rebuild(shop: Cluster, by: str) -> None:
     """pg_rewind cannot help, because it needs that WAL too."""
     near, far = fail_over_losing_wal(shop)

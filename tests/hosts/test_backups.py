@@ -66,6 +66,7 @@ def test_cluster_is_restored_and_archiving_continues(haop: Haop, shop: Cluster) 
     assert support.run_shell_on_node(shop, node, f"ls {kept}/PG_VERSION")
 
 
+@pytest.mark.slow
 def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> None:
     where, known = ("-C", str(shop.project.root)), rows(shop)
     await_archived(shop)
@@ -93,6 +94,7 @@ def test_only_an_emptied_repository_is_reported_as_reinitialised(haop, shop):
     assert_outcome(haop(*where, "status"), shop, {"backup-anew", *backup_disk(shop)})
 
 
+@pytest.mark.slow
 def test_the_history_of_another_system_identifier_is_set_aside(haop: Haop, shop: Cluster) -> None:
     """As after an upgrade; here the repository gets the other identifier, and not the primary."""
     where = ("-C", str(shop.project.root))

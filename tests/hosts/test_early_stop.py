@@ -64,6 +64,7 @@ def stop_after_each_delay(cluster, name, delays=DELAYS):
 
 
 @pytest.mark.parametrize("prefix", ["watch-", "proxy-", "etcd-"])
+@pytest.mark.sampled(cases="watch")
 def test_service_ends(shop, prefix):
     name = next(name for name in shop.services() if name.startswith(prefix))
     try:
@@ -72,6 +73,7 @@ def test_service_ends(shop, prefix):
         shop.runtime.start(shop.services()[name])
 
 
+@pytest.mark.slow
 def test_backup_service_ends_while_it_takes_over_a_copied_repository(shop):
     copied = Path(shop.project.spec.sidecars["backup"].repository, "copied")
     copied.mkdir()
@@ -95,6 +97,7 @@ def test_nodes_end_and_up_needs_no_accept_loss(shop):
 
 
 @pytest.mark.parametrize("name", ["pooler", "endpoint", "redis"])
+@pytest.mark.sampled(cases="endpoint")
 def test_service_on_compose_ends(stack, name):
     stop_after_each_delay(stack, name, SHORT_DELAYS)
 

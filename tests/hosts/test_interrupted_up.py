@@ -24,7 +24,7 @@ POINTS = {
 
 
 @pytest.mark.parametrize("point", POINTS)
-@pytest.mark.sampled(cases="etcd_started|primary_elected")
+@pytest.mark.sampled(cases="primary_elected")
 def test_the_next_up_completes_one_that_was_killed(haop, folder, point):
     kill_and_complete(haop, folder, *POINTS[point])
 

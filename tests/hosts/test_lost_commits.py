@@ -153,6 +153,7 @@ def test_rebuild_keeps_the_wal_of_a_node_that_cannot_be_rewound(haop, shop):
     assert [wal.node for wal in salvage.list_folders(shop.project)] == [old]
 
 
+@pytest.mark.slow
 def test_a_former_primary_without_its_data_may_have_lost_commits_but_a_standby_has_not(haop, shop):
     def start_blank(name):
         support.run_shell_on_node(shop, name, 'rm -rf "$PGDATA"')
@@ -207,6 +208,7 @@ def test_a_higher_limit_allows_that_failover(haop, shop):
     assert len(lost(shop)) == 1
 
 
+@pytest.mark.slow
 def test_with_sync_a_commit_that_was_waiting_raises_no_alarm(haop, shop):
     """Last: the cluster stays synchronous."""
     config = shop.project.root / "haop.toml"

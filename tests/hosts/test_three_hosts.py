@@ -76,6 +76,7 @@ def test_cnpg_export_has_working_connection_parameters(
     psycopg.connect(make_conninfo("", **source["connectionParameters"], **more, replication=str(bool(option)))).close()
 
 
+@pytest.mark.slow
 def test_doctor_finds_latency_closed_port_and_package_drift(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, (first, _, third) = lab
 
@@ -238,6 +239,7 @@ def test_drill_fault_expires_if_haop_is_killed(lab: tuple[Cluster, list[Host]], 
     assert intent.read(cluster.project) is None
 
 
+@pytest.mark.slow
 def test_restore_works_with_backups_on_a_standbys_host(
     haop: Haop, lab: tuple[Cluster, list[Host]], tmp_path: Path
 ) -> None:

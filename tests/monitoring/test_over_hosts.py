@@ -59,6 +59,7 @@ def test_stopped_backup_service_is_notified(shop: Cluster, receiver: Receiver) -
     assert not [line for line in shop.runtime.logs(["monitoring"]) if "Traceback" in line.message]
 
 
+@pytest.mark.slow
 def test_standby_not_streaming_alert_is_delivered_and_resolved(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
     done = haop("-C", str(shop.project.root), "drill", "alert", "standby-not-streaming", "--yes", "--json")
     (test, result) = json.loads(done.out)["alerts"]
@@ -67,6 +68,7 @@ def test_standby_not_streaming_alert_is_delivered_and_resolved(haop: Haop, shop:
     assert [title for title in receiver.titles() if title.startswith(f"{shop.project.spec.name}: drill: {standby} ")]
 
 
+@pytest.mark.slow
 def test_heartbeat_url_is_pinged(receiver: Receiver, shop: Cluster) -> None:
     assert shop.project.spec.hosts
     wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")

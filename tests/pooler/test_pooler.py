@@ -51,6 +51,7 @@ def test_switchover_causes_no_client_error(shop: Cluster) -> None:
 
 @pytest.mark.parametrize("drill", ["switchover", "rolling-restart"])
 @pytest.mark.differs("hosts", cases="rolling-restart")
+@pytest.mark.slow("hosts")
 def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: str) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop)) as writers:
@@ -93,6 +94,7 @@ def test_forced_switchover_tolerates_already_ended_transaction(shop: Cluster, mo
 
 
 @pytest.mark.differs("hosts")
+@pytest.mark.slow("hosts")
 def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> None:
     if not shop.deployment.has_guard:
         pytest.skip("Patroni demotes it by itself")
@@ -111,6 +113,7 @@ def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> No
 
 
 @pytest.mark.differs("compose", "hosts")
+@pytest.mark.slow("hosts")
 def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
     shop.runtime.kill(support.standby_of(shop))
@@ -201,6 +204,7 @@ def test_invalid_pause_timeout_is_rejected(seconds: str) -> None:
 
 
 @pytest.mark.differs("compose", "hosts")  # the secrets are kept elsewhere
+@pytest.mark.slow("hosts")
 def test_pooler_rejects_superuser_and_hides_credentials(shop: Cluster) -> None:
     admin = shop.accounts.admin
     with pytest.raises(psycopg.OperationalError):

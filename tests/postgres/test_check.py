@@ -104,6 +104,7 @@ def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
 @pytest.mark.differs("compose", "hosts")  # the checks run in containers
 @pytest.mark.core
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) -> None:
     with odd_tables(shop) as expected:
         code, document = run_check(haop, shop, "--contents")
@@ -133,6 +134,7 @@ def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) ->
 @pytest.mark.differs("compose", "hosts")  # the checks run in containers
 @pytest.mark.core
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_changed_byte_and_torn_page_on_standby_are_found(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     for name in ("changed", "torn", "whole"):

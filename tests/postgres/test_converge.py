@@ -199,6 +199,7 @@ def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
 
 @pytest.mark.differs("hosts")  # Patroni applies the settings
 @pytest.mark.every_engine("local")  # independent of the runtime
+@pytest.mark.slow("hosts")
 def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None:
     before = shop.start_times()
     shop.set_parameters(log_min_duration_statement="2s")
@@ -225,6 +226,7 @@ def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
 
 
 @pytest.mark.differs("compose")  # the image's postgres checks the settings
+@pytest.mark.slow("compose")
 def test_invalid_setting_is_refused_without_changes(shop: Shop) -> None:
     conf = shop.root / "stack/postgresql.conf"
     before, text = shop.start_times(), conf.read_text()
@@ -248,6 +250,7 @@ def test_shared_buffers_beyond_the_machine_stop_no_node(shop: Shop, command: str
 
 
 @pytest.mark.differs("compose")  # Docker keeps restarting the standby
+@pytest.mark.slow("compose")
 def test_setting_that_prevents_startup_spares_primary(shop: Shop) -> None:
     primary = support.primary_of(shop.cluster)
     before = shop.start_times()[primary]
@@ -312,6 +315,7 @@ def _killed(*_: object) -> None:
 
 
 @pytest.mark.differs("compose")  # new containers get the new secrets
+@pytest.mark.slow("compose")
 def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None:
     old = logins(shop)
     down(shop.cluster, Quiet(), volumes=False, report=print)
@@ -390,6 +394,7 @@ def test_a_node_is_added_and_removed(shop: Shop) -> None:
 
 @pytest.mark.differs("hosts")  # Patroni's engine has its own `up`
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_up_changes_owner_and_database(shop: Shop) -> None:
     cluster = shop.cluster
     primary = support.primary_of(cluster)
@@ -440,6 +445,7 @@ def test_up_changes_passwords_of_a_sync_cluster_whose_standby_is_down(shop: Shop
 
 
 @pytest.mark.differs("compose")  # the port is a published one
+@pytest.mark.slow("compose")
 def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
     old = shop.cluster.project.spec.node("db2").port
     shop.edit("haop.toml", rf"^port = {old}$", f"port = {support.free_ports(1)}")
@@ -451,6 +457,7 @@ def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
 @pytest.mark.differs("hosts")  # Patroni's engine has its own restart
 @pytest.mark.core
 @pytest.mark.every_engine("local")  # independent of the runtime
+@pytest.mark.slow("hosts")
 def test_restart_single_all_and_rolling(shop: Shop) -> None:
     primary, standby = support.primary_of(shop.cluster), support.standby_of(shop.cluster)
 

@@ -98,6 +98,7 @@ def sql(shop: Cluster, statement: str, database: str = "postgres") -> list[tuple
 
 @pytest.mark.differs("compose", "hosts")  # with init scripts
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_first_up_creates_isolated_databases_with_their_extensions(shop: Cluster, haop: Haop, runtime: str) -> None:
     assert ask(dsn(shop, haop, "-d", "My-wiki")) == ("user", "My-wiki", False)
     assert ask(dsn(shop, haop, "-U", "user", "--read")) == ("user", "My-wiki", True)
@@ -116,6 +117,7 @@ def test_first_up_creates_isolated_databases_with_their_extensions(shop: Cluster
 
 @pytest.mark.differs("compose", "hosts")  # the pooler's container gets the new secrets
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_up_adds_changes_passwords_and_never_drops(shop: Cluster, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     later = '\n[[databases]]\nname = "later"\nowner = "reports"\n'

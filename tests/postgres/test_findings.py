@@ -78,6 +78,7 @@ def test_stopped_primary_is_reported_as_no_primary(shop: Cluster) -> None:
 
 @pytest.mark.differs("compose", "hosts")  # the state comes from Docker and from etcd
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_stopped_cluster_is_reported_as_no_primary(shop: Cluster) -> None:
     support.crash(shop)
     found = await_finding(shop, "no-primary")
@@ -86,6 +87,7 @@ def test_stopped_cluster_is_reported_as_no_primary(shop: Cluster) -> None:
 
 @pytest.mark.differs("compose", "hosts")  # the container is frozen
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_paused_node_is_reported_as_unreachable(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.pause(standby)
@@ -96,6 +98,7 @@ def test_paused_node_is_reported_as_unreachable(shop: Cluster) -> None:
 
 @pytest.mark.differs("hosts")  # Patroni's engine observes by itself
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_wrong_password_in_env_is_reported(shop: Cluster) -> None:
     env = shop.project.root / ".env"
     kept = env.read_text()

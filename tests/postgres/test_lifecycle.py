@@ -83,6 +83,7 @@ def test_new_standby_does_not_start_in_backup_recovery(folder: Path, runtime: st
 @pytest.mark.differs("hosts", OLDEST, cases="pg15-hosts")  # Patroni's own `down`, with the oldest image's volume
 @pytest.mark.core("local", "compose")
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary, standby = support.primary_of(cluster), support.standby_of(cluster)
@@ -109,6 +110,7 @@ def test_up_restarts_node_stopped_by_killed_command(folder: Path, runtime: str) 
 @pytest.mark.differs("hosts", cases="pg18-hosts")  # Patroni and etcd recover by themselves
 @pytest.mark.core("local", "user")
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary = support.primary_of(cluster)

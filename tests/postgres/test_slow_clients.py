@@ -37,6 +37,7 @@ def test_client_that_stops_reading_gets_its_whole_result_on_every_route(shop):
 
 @pytest.mark.differs("hosts")  # Patroni has its own settings
 @pytest.mark.core
+@pytest.mark.slow("hosts")
 def test_only_the_timeouts_of_standbys_differ_from_the_defaults_of_postgresql(shop):
     changed = "SELECT name FROM pg_settings WHERE name LIKE '%timeout' AND reset_val <> boot_val"
     with support.connect(shop, support.primary_of(shop), shop.accounts.application) as link:
@@ -45,6 +46,7 @@ def test_only_the_timeouts_of_standbys_differ_from_the_defaults_of_postgresql(sh
 
 @pytest.mark.differs("hosts")  # Patroni has its own settings
 @pytest.mark.core
+@pytest.mark.slow("hosts")
 def test_logical_consumer_has_the_default_timeout_unless_the_operator_sets_one(shop):
     primary = support.primary_of(shop)
     place, secrets = shop.runtime.endpoint(primary), shop.secrets

@@ -128,6 +128,7 @@ def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
 
 @pytest.mark.differs("compose", cases="4fa7e4e")  # a fence that a release left in a volume
 @pytest.mark.parametrize("commit", RELEASES)
+@pytest.mark.slow("compose")
 def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(commit, runtime):
     with released(commit) as old, project_of(old, runtime) as project:
         start(old, project)
@@ -144,6 +145,7 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
 
 @pytest.mark.differs("compose", cases="4fa7e4e")  # rclone runs in a container
 @pytest.mark.parametrize("commit", LATER)
+@pytest.mark.slow("compose")
 def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
     host = "127.0.0.1"
     if runtime == "compose":

@@ -28,7 +28,9 @@ def _variant(item):
 
 def _is_wanted(item, runtimes):
     given = parameters(item)
-    if item.get_closest_marker("soak_only") or item.get_closest_marker("slow") or given.get("repetition"):
+    if item.get_closest_marker("soak_only") or given.get("repetition"):
+        return False
+    if any(not marker.args or given.get("runtime") in marker.args for marker in item.iter_markers("slow")):
         return False
     if not all(_matches(marker, item) for marker in item.iter_markers("sampled")):
         return False

@@ -54,6 +54,11 @@ def test_large(): pass
 @pytest.mark.slow
 def test_long(): pass
 
+@pytest.mark.slow("compose")
+@pytest.mark.differs("compose")
+@pytest.mark.parametrize("runtime", ["local", "compose"])
+def test_long_there(runtime): pass
+
 @pytest.mark.soak_only
 def test_random(): pass
 """
@@ -186,15 +191,15 @@ def test_the_matrix_repeats_a_test_only_where_it_differs_and_the_soak_has_the_re
     faults = [f"fault[local-{fault}-{major}]" for fault in ("kill", "hang") for major in (15, 18)]
     others = [*faults, "fault[compose-kill-18]", "image[compose-last]", "rest"]
     core = ["pure", "promise[local-18]", "promise[hosts-18]"]
-    assert run_pytest(tmp_path, "--tier=matrix") == (1, [*core, *others, "large"])
-    assert run_pytest(tmp_path, "--tier=slice") == (1, others)
+    assert run_pytest(tmp_path, "--tier=matrix") == (1, [*core, *others, "large", "long_there[local]"])
+    assert run_pytest(tmp_path, "--tier=slice") == (1, [*others, "long_there[local]"])
     everything, soak = run_pytest(tmp_path)[1], run_pytest(tmp_path, "--tier=soak")[1]
-    assert sorted(everything) == sorted([*core, *others, "large", *soak])
+    assert sorted(everything) == sorted([*core, *others, "large", "long_there[local]", *soak])
 
 
 def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     code, first = run_pytest(tmp_path, "--resume=results.jsonl")
-    assert (code, len(first)) == (1, 22)
+    assert (code, len(first)) == (1, 24)
     (tmp_path / "fixed").touch()
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])

@@ -30,7 +30,8 @@ def shop(shared):
 
 @pytest.mark.parametrize("step", BEFORE_START)
 @pytest.mark.differs("compose", cases="convert")  # the data are moved within volumes
-@pytest.mark.sampled(cases="rehearse|standbys|convert")
+@pytest.mark.sampled(cases="rehearse|convert")
+@pytest.mark.slow("compose")
 def test_failure_before_the_start_returns_to_the_old_version(shop, runtime, step):
     with writing(shop) as ledger:
         haop(shop, "upgrade", *to(runtime, 17), "--yes", code=1, interrupt=("fail", step))
@@ -45,7 +46,7 @@ def test_failure_before_the_start_returns_to_the_old_version(shop, runtime, step
     [*(("kill", step) for step in (*BEFORE_START, *AFTER_START)), *(("fail", step) for step in AFTER_START)],
 )
 @pytest.mark.differs("compose", cases="kill-(convert|start)")  # a job's container outlives haop
-@pytest.mark.sampled(cases="kill-(clone|stop db1|convert|start)|fail-(start|make statistics)")
+@pytest.mark.sampled(cases="kill-(stop db1|convert|start)|fail-start")
 def test_same_command_completes_an_interrupted_upgrade(shop, runtime, how, step):
     with writing(shop) as ledger:
         code = -signal.SIGKILL if how == "kill" else 1
@@ -57,6 +58,7 @@ def test_same_command_completes_an_interrupted_upgrade(shop, runtime, how, step)
 
 
 @pytest.mark.differs("compose")
+@pytest.mark.slow("compose")
 def test_other_commands_name_the_way_out_and_a_killed_return_is_completed(shop, runtime):
     with writing(shop) as ledger:
         haop(shop, "upgrade", *to(runtime, 17), "--yes", code=-signal.SIGKILL, interrupt=("kill", "convert"))
