@@ -17,11 +17,12 @@ _SSH = Path("/etc/ssh/ssh_config.d")
 
 
 def remove_all(parents=_PARENTS):
-    for parent in parents:
-        for folder in parent.glob("haop-*"):
-            if (found := _FOLDER.fullmatch(folder.name)) and not psutil.pid_exists(int(found[1])):
-                print(f"removing what an interrupted run has left: {folder}")
-                remove(folder)
+    # An interrupted test may have removed its folder, and not its containers.
+    of_stacks = {folder for _, where in _stacks() for folder in Path(where).parents if folder.parent in parents}
+    for folder in sorted(of_stacks.union(*(parent.glob("haop-*") for parent in parents))):
+        if (found := _FOLDER.fullmatch(folder.name)) and not psutil.pid_exists(int(found[1])):
+            print(f"removing what an interrupted run has left: {folder}")
+            remove(folder)
 
 
 def remove(folder):
@@ -48,10 +49,14 @@ def _kill_processes(folder):
                         each.kill()
 
 
-def _remove_stacks(folder):
+def _stacks():
+    """The name and the folder of the Compose project of each container."""
     labels = f'{{{{.Label "{_PROJECT}"}}}}\t{{{{.Label "{_PROJECT}.working_dir"}}}}'
-    rows = [line.split("\t") for line in _run("docker", "ps", "--all", "--format", labels).splitlines()]
-    for project in {project for project, where in rows if Path(where).is_relative_to(folder)}:
+    return [line.split("\t") for line in _run("docker", "ps", "--all", "--format", labels).splitlines()]
+
+
+def _remove_stacks(folder):
+    for project in {project for project, where in _stacks() if Path(where).is_relative_to(folder)}:
         for kind, options in (("container", ["--all"]), ("volume", []), ("network", [])):
             found = _run("docker", kind, "ls", "--quiet", *options, "--filter", f"label={_PROJECT}={project}").split()
             if found:
