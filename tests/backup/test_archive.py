@@ -254,6 +254,7 @@ def test_changed_archive_settings_are_applied(runtime: str) -> None:
 
 @pytest.mark.differs("compose", "hosts")  # the container works with a copy of its passwords
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_archive_gets_new_passwords_without_a_restart(runtime: str) -> None:
     """Its stream outlives the old password: without the new one, archiving would end only at the next failover."""
     with archived(runtime) as old:

@@ -175,6 +175,7 @@ def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop)
     assert sync_offsite(again).offsite_synced_at
 
 
+@pytest.mark.slow
 def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     where = ("-C", str(shop.project.root))
     start_offsite(haop, shop)

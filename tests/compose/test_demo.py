@@ -49,6 +49,7 @@ def test_demo_is_built_from_the_shipped_sources(shop: Cluster, browser: Browser)
 
 
 @pytest.mark.parametrize("fault", ["kill", "cut"])
+@pytest.mark.sampled(cases="kill")
 def test_no_page_fails_during_failover(shop: Cluster, browser: Browser, fault: str) -> None:
     """The primary is killed, or partitioned so that connections neither succeed nor are refused."""
     old, new = support.primary_of(shop), support.standby_of(shop)

@@ -123,6 +123,7 @@ def test_partition_is_refused_on_local_runtime_without_changes(shared: Cluster) 
     indirect=["runtime", "major"],
 )  # fmt: skip
 @pytest.mark.differs(15, cases="local-kill")  # pg_rewind and the control file
+@pytest.mark.sampled(cases="kill-18|partition")
 def test_each_fault_loses_no_write_and_redundancy_is_restored(
     folder: Path, runtime: str, major: int, fault: str
 ) -> None:

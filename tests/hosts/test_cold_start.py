@@ -38,6 +38,7 @@ def test_up_is_refused_while_last_primarys_host_is_off(site):
         assert (site.primary, clients.lost()) == (primary, set())
 
 
+@pytest.mark.slow
 def test_up_accept_loss_starts_without_last_primary_and_keeps_new_writes(site):
     primary = site.primary
     site.ok("down")

@@ -30,6 +30,7 @@ def timeline(site):
     return site.cluster.engine.observe().primary.server.timeline
 
 
+@pytest.mark.slow
 def test_fourth_host_is_added_and_primarys_host_is_removed(site):
     before, primary = timeline(site), site.primary
     site.hosts["h4"], site.nodes["db4"] = site.spare(), "h4"

@@ -121,6 +121,7 @@ def test_edits_after_a_declined_move_take_effect_before_writes_stop(haop, folder
             assert link.execute("SHOW shared_buffers").fetchone() == ("128MB",)
 
 
+@pytest.mark.slow
 def test_edited_project_whose_repository_cannot_be_created_is_refused_unchanged(haop, folder):
     require_compose()
     with protected(folder, "") as old, move_target(old, folder / "new") as new:

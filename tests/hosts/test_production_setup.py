@@ -134,6 +134,7 @@ def rented():
         yield made
 
 
+@pytest.mark.slow
 def test_init_scripts_run_once_and_a_failure_is_reported(rented):
     failed, cluster = rented.first_up, rented.cluster
     assert (failed.returncode, "script /docker-entrypoint-initdb.d/4.sql failed" in failed.stderr) == (1, True), failed
@@ -157,6 +158,7 @@ def test_pg_hba_admits_only_allowed_networks(rented):
     succeeded(rented.haop("up"))
 
 
+@pytest.mark.slow
 def test_pg_hba_keeps_other_operators_and_up_admits_a_new_address(rented):
     clone = rented.root.with_name("clone")
     shutil.copytree(rented.root, clone, ignore=shutil.ignore_patterns(".env", ".haop"))

@@ -350,7 +350,7 @@ def test_table_has_every_alert():
 
 @pytest.mark.matrix_only
 @pytest.mark.differs("compose", cases="no primary|dead guard|limits|failover")  # Prometheus
-@pytest.mark.differs("hosts", cases="no primary|paused")  # no guard gathers the facts
+@pytest.mark.differs("hosts", cases="paused")  # no guard gathers the facts
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: row.name)
 @pytest.mark.parametrize("runtime", [*RUNTIMES, "hosts"], ids="notify-{}".format, indirect=True, scope="session")
 def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):

@@ -49,6 +49,7 @@ def test_every_metric_has_a_series(shop: Cluster) -> None:
     assert missing() == set()
 
 
+@pytest.mark.slow
 def test_stopped_backup_service_is_notified(shop: Cluster, receiver: Receiver) -> None:
     """Only the checks of `haop status` find it, which the container runs with haop's code."""
     shop.runtime.stop("backup")

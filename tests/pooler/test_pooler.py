@@ -62,6 +62,7 @@ def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: 
 
 
 @pytest.mark.differs("hosts")  # Patroni's switchover
+@pytest.mark.slow("hosts")
 def test_open_transaction_blocks_switchover_unless_forced(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop), 3) as writers, connect(pooler_dsn(shop)) as idle:
@@ -114,6 +115,7 @@ def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> No
 
 @pytest.mark.differs("compose", "hosts")
 @pytest.mark.slow("hosts")
+@pytest.mark.slow("compose")
 def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
     shop.runtime.kill(support.standby_of(shop))
@@ -154,6 +156,7 @@ def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
 
 
 @pytest.mark.differs("compose")  # the timer runs in the container
+@pytest.mark.slow("compose")
 def test_pooler_pause_times_out(shop: Cluster) -> None:
     with clients(pooler_dsn(shop), 3) as writers:
         for each in RunningPooler.of(shop):

@@ -213,6 +213,7 @@ def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None
 
 @pytest.mark.differs("hosts")  # Patroni applies the settings
 @pytest.mark.every_engine("local")  # independent of the runtime
+@pytest.mark.slow("hosts")
 def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
     before, (now,) = shop.start_times(), shop.setting_values("max_locks_per_transaction")
     shop.set_parameters(max_locks_per_transaction="80")
@@ -352,6 +353,7 @@ def slots(shop: Shop, node: str) -> set[object]:
 
 
 @pytest.mark.differs("compose")  # a volume is deleted
+@pytest.mark.slow("compose")
 def test_a_node_is_added_and_removed(shop: Shop) -> None:
     before = shop.start_times()
     add_node(shop, "db-3")
@@ -421,6 +423,7 @@ def test_up_changes_owner_and_database(shop: Shop) -> None:
 
 @pytest.mark.differs("hosts")  # Patroni chooses the synchronous standby
 @pytest.mark.every_engine("local")  # independent of the runtime
+@pytest.mark.slow("hosts")
 def test_up_switches_between_sync_and_async(shop: Shop) -> None:
     for durability, wanted in (("sync", True), ("async", False)):
         shop.edit("haop.toml", r'^durability = "\w+"', f'durability = "{durability}"')

@@ -119,6 +119,7 @@ def ignore_event(event: str, node: str) -> None:
 @pytest.mark.differs("compose", "hosts")  # each deployment has checks of its own
 @pytest.mark.core
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) -> None:
     done = doctor(haop, shop, "--json")
     report = json.loads(done.out)

@@ -92,6 +92,7 @@ def assert_nothing_lost(measured: Measurement) -> None:
 @pytest.mark.core
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
+@pytest.mark.slow("hosts")
 def test_switchover_under_load_loses_no_write(shop: Cluster, repetition: int) -> None:
     with load(shop) as measured:
         plan = switch(shop)

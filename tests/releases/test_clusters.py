@@ -120,7 +120,7 @@ def test_a_running_cluster_is_operated_and_restored(commit, runtime):
 
 
 @pytest.mark.parametrize("commit", LATER)
-@pytest.mark.sampled(cases="4fa7e4e")
+@pytest.mark.slow
 def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
     require_compose()
     operate_and_restore(commit, "hosts")
