@@ -125,6 +125,7 @@ def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int)
 
 @pytest.mark.differs("compose", "hosts")  # each runtime deletes its own data
 @pytest.mark.every_engine
+@pytest.mark.slow("hosts")
 def test_down_with_volumes_deletes_data_and_up_reinitialises(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         support.sql(cluster, support.primary_of(cluster), "CREATE TABLE gone AS SELECT 42 AS answer")
