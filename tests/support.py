@@ -310,8 +310,12 @@ def started_outside_haop(cluster: Cluster, node: str) -> Iterator[None]:
         rm -f "$PGDATA/FENCED.txt" "$PGDATA/postmaster.pid"
     """
     if isinstance(cluster.runtime, LocalRuntime):
-        options = run(("cat", str(cluster.project.state / "local" / node / "data" / "postmaster.opts"))).stdout.strip()
-        run_shell_on_node(cluster, node, f'{before}\nsetsid {options} </dev/null >"$PGDATA.log" 2>&1 &')
+        # A server that is killed while it starts can leave postmaster.opts empty.
+        start = """
+            [ ! -s "$PGDATA/postmaster.opts" ] || cp "$PGDATA/postmaster.opts" "$PGDATA.opts"
+            eval "setsid $(cat "$PGDATA.opts")" </dev/null >"$PGDATA.log" 2>&1 &
+        """
+        run_shell_on_node(cluster, node, before + start)
         yield  # destroying the cluster stops this server
         return
     compose, name = containers(cluster), f"by-hand-{os.getpid()}-{next(_COUNT)}"

@@ -71,10 +71,10 @@ def test_a_promotion_is_a_failover_unless_a_command_asked_for_it_or_the_primary_
     ]
 
 
-@pytest.mark.parametrize(("has_quorum", "severity"), [(True, Severity.WARNING), (False, Severity.INFO)])
-def test_etcd_that_cannot_be_read_is_a_gap_and_not_the_end_of_its_findings(monkeypatch, has_quorum, severity):
+@pytest.mark.parametrize("has_quorum", [True, False])
+def test_etcd_that_cannot_be_read_is_a_gap_and_not_the_end_of_its_findings(monkeypatch, has_quorum):
     nodes = Mock(voters=lambda: [Endpoint("h1", 2379)])
     monkeypatch.setattr(findings.client, "has_quorum", lambda *_: has_quorum)
     monkeypatch.setattr(findings.client, "read_prefix", Mock(side_effect=ConnectionFailed("no answer")))
     found = findings.differences(nodes, Mock(nodes=()))
-    assert [(each.code, each.severity) for each in found] == [("not-examined", severity)]
+    assert [(each.code, each.severity) for each in found] == [("not-examined", Severity.INFO)]

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 import psycopg
 
 from haop.cluster import Cluster
+from haop.model.config.endpoint import WAIT_SECONDS
 from haop.project import load
 from haop.system.waiting import meanwhile, wait_until
 from haop.upgrade import configuration
@@ -153,7 +154,7 @@ def writing(cluster, **address):
         try:
             sessions[:] = sessions or [psycopg.connect(**login, target_session_attrs="read-write", autocommit=True)]
         except psycopg.OperationalError as error:
-            if time.monotonic() - begun < 10:  # the endpoint holds a client for a limited time, however long the outage
+            if time.monotonic() - begun < WAIT_SECONDS - 1:  # the endpoint holds a client no longer than that
                 ledger.refused.append(str(error))
             return
         try:

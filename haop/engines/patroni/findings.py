@@ -67,7 +67,7 @@ def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding
     try:
         config = client.read(members, nodes.project.tls, nodes.key("config")) or {}
     except ConnectionFailed as error:  # no finding would mean that the pause has ended
-        yield not_examined("Patroni's pause", error.message)
+        yield _not_read("Patroni's pause", error.message)
         return
     if config.get("pause"):
         yield Finding(
@@ -165,9 +165,14 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
         try:
             yield from _stored_in_etcd(nodes, status, endpoint)
         except ConnectionFailed as error:
-            yield not_examined(_STORED, error.message)
-    elif status.primary:  # a member that is down is reported as such; a slow one is no danger
-        yield replace(not_examined(_STORED, "no member has answered with a quorum"), severity=Severity.INFO)
+            yield _not_read(_STORED, error.message)
+    elif status.primary:
+        yield _not_read(_STORED, "no member has answered with a quorum")
+
+
+def _not_read(part: str, why: str) -> Finding:
+    """Only an info: a member of etcd that is down is reported as such, and a slow one is no danger."""
+    return replace(not_examined(part, why), severity=Severity.INFO)
 
 
 def _stored_in_etcd(nodes: PatroniNodes, status: ClusterStatus, endpoint: Endpoint) -> Iterator[Finding]:
