@@ -20,6 +20,7 @@ from psycopg import sql
 from haop.errors import CommandFailed, ConnectionFailed
 from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
+from haop.system import pidfd
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 
@@ -165,7 +166,7 @@ def exit_time(process: psutil.Process) -> Iterator[list[float]]:
         CommandFailed: the process had not exited 30 s after the block.
     """
     ended: list[float] = []
-    handle = os.pidfd_open(process.pid)
+    handle = pidfd.of(process.pid)
 
     def watch() -> None:
         poll = select.poll()

@@ -313,7 +313,8 @@ def started_outside_haop(cluster: Cluster, node: str) -> Iterator[None]:
         # A server that is killed while it starts can leave postmaster.opts empty.
         start = """
             [ ! -s "$PGDATA/postmaster.opts" ] || cp "$PGDATA/postmaster.opts" "$PGDATA.opts"
-            eval "setsid $(cat "$PGDATA.opts")" </dev/null >"$PGDATA.log" 2>&1 &
+            eval "set -- $(cat "$PGDATA.opts")"
+            setsid "$@" </dev/null >"$PGDATA.log" 2>&1 &
         """
         run_shell_on_node(cluster, node, before + start)
         yield  # destroying the cluster stops this server

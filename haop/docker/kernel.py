@@ -6,7 +6,6 @@ missing process proves an exit only after a process of a running container has b
 """
 
 import os
-import signal
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
@@ -14,7 +13,7 @@ from io import FileIO
 from pathlib import Path
 from typing import Any
 
-from haop.system import files
+from haop.system import files, pidfd
 
 _GROUPS = "/sys/fs/cgroup"
 
@@ -27,11 +26,11 @@ def init_pidfd(container: Mapping[str, Any]) -> int | None:
     Args:
         container: the result of `docker inspect`.
     """
-    if not hasattr(os, "pidfd_open"):
+    if not pidfd.AVAILABLE:
         return None
     process = int(container["State"]["Pid"])
     try:
-        descriptor = os.pidfd_open(process)
+        descriptor = pidfd.of(process)
     except OSError:  # it is not running, or not on this kernel
         return None
     if belongs_to(process, str(container["Id"])):  # the pidfd is open, so later PID reuse is harmless
@@ -75,12 +74,12 @@ def kill(container: str) -> None:
     for a moment: long enough to acknowledge commits.
     """
     with suppress(OSError):  # Docker's own kill follows
-        found = [*_processes(container)] if hasattr(os, "pidfd_open") else []
+        found = [*_processes(container)] if pidfd.AVAILABLE else []
         freezer = _freezer(found[0]) if found and is_frozen(found[0], container) else None
         for process in found:
-            with suppress(ProcessLookupError), FileIO(os.pidfd_open(process)) as handle:
+            with suppress(ProcessLookupError), FileIO(pidfd.of(process)) as handle:
                 if belongs_to(process, container):  # the PID may have been reused
-                    signal.pidfd_send_signal(handle.fileno(), signal.SIGKILL)
+                    pidfd.kill(handle.fileno())
         if freezer and freezer.name == "freezer.state" and container in freezer.parent.name:
             freezer.write_text("THAWED")  # in cgroup v1 a frozen process does not exit
 

@@ -20,6 +20,7 @@ from haop.model.service import State
 from haop.operations import failover
 from haop.operations.up import up
 from haop.runtimes.compose.runtime import ComposeRuntime
+from haop.system import pidfd
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose
@@ -154,7 +155,7 @@ def test_fence_fails_if_docker_wrongly_reports_an_exit(
     with monkeypatch.context() as faking:
         faking.setattr(containers, "users", lambda *_: [])
         faking.setattr(containers, "_EXIT_SECONDS", 0.1)
-        faking.setattr(signal, "pidfd_send_signal", refuse)
+        faking.setattr(pidfd, "kill", refuse)
         with pytest.raises(HaopError, match="which Docker reports as ended"):
             observed_runtime.data.fence(standby)
     assert not observed_runtime.state(standby).fenced

@@ -8,7 +8,6 @@ import json
 import logging
 import os
 import select
-import signal
 import socket
 import threading
 import time
@@ -23,7 +22,7 @@ import psutil
 from haop.errors import HaopError
 from haop.model.service import ENDED, Exit
 from haop.runtimes import work
-from haop.system import pids, private_files
+from haop.system import pidfd, pids, private_files
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.pids import HAS_PROC, alive, identity, paused
 from haop.system.privileges import RunAs
@@ -264,7 +263,7 @@ def _kill_server(pid: int, folder: tuple[int, int] | None, user: int) -> bool:
     """Kill a process if it is a server; returns whether it was. Avoids psutil, which takes 3 ms per process."""
     handle = None
     try:
-        handle = os.pidfd_open(pid) if hasattr(os, "pidfd_open") else None
+        handle = pidfd.of(pid) if pidfd.AVAILABLE else None
         if _name(pid) != SERVER or not _works_in(pid, folder):  # checked again: another process may have this ID now
             return False
         if (owner := _user(pid)) != user:
@@ -275,7 +274,7 @@ def _kill_server(pid: int, folder: tuple[int, int] | None, user: int) -> bool:
         if handle is None:
             psutil.Process(pid).kill()
         else:
-            signal.pidfd_send_signal(handle, signal.SIGKILL)
+            pidfd.kill(handle)
     except (ProcessLookupError, FileNotFoundError, psutil.NoSuchProcess):
         return False
     finally:
@@ -331,7 +330,7 @@ def exits(nodes: Mapping[str, tuple[Path, Path]], owner: RunAs, until: threading
     The kernel watches known processes. New ones are looked up twice a second, in two small files that every start
     changes; so a process that started and exited between two checks is noticed, too.
     """
-    watcher = _KernelWatcher() if hasattr(os, "pidfd_open") else _PollingWatcher()
+    watcher = _KernelWatcher() if pidfd.AVAILABLE else _PollingWatcher()
     watched = [_Node(name, record, data, owner, watcher) for name, (record, data) in nodes.items()]
     try:
         while not until.is_set():
@@ -400,7 +399,7 @@ class _KernelWatcher:
 
     def add(self, name: str, process: psutil.Process) -> bool:
         try:
-            descriptor = os.pidfd_open(process.pid)
+            descriptor = pidfd.of(process.pid)
         except ProcessLookupError:
             return False
         if not process.is_running():  # another process has its ID now
