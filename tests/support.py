@@ -6,6 +6,7 @@ import random
 import re
 import shutil
 import tempfile
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
@@ -72,22 +73,22 @@ def _can_run(bindir: Path, run_as: RunAs) -> bool:
     return True
 
 
-_handed_out: set[int] = set()
+_handed_out: deque[int] = deque(maxlen=400)  # a long run needs more ports than a worker has
 _RANDOM = random.SystemRandom()  # unseeded: with SEED each test would start with the previous test's ports
 
 
 def free_ports(count: int, lowest: int = 20000, span: int = 1500) -> int:
     """The first of `count` consecutive free ports, below the kernel's ephemeral range.
 
-    No port is returned twice: a stopped server's port is free, but clients may still connect to it. Parallel test
+    No port is returned again soon: a stopped server's port is free, but clients may still connect to it. Parallel test
     workers have separate ranges, because time passes between the check and the use of a port.
     """
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 8
     for _ in range(200):
         first = lowest + worker * span + _RANDOM.randrange(span - count)
         ports = range(first, first + count)
-        if _handed_out.isdisjoint(ports) and not any(port_holder(port) for port in ports):
-            _handed_out.update(ports)
+        if set(_handed_out).isdisjoint(ports) and not any(port_holder(port) for port in ports):
+            _handed_out.extend(ports)
             return first
     raise AssertionError("no free ports")
 

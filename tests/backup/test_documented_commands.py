@@ -23,10 +23,13 @@ from tests.backup.support import (
 
 DOCS = Path(__file__).parents[2] / "docs"
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the page's placeholders
-# These need a bucket. Each has its test in test_offsite.py.
+# These need a bucket or an upgrade. Each has its test in this folder.
 ELSEWHERE = {
     "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
     f'haop copy ../rehearsal --offsite --to-time "{TIME}"': "test_copy_from_offsite_does_not_modify_the_store",
+    f'haop copy ../postgres15 --line 7461234567890123456 --postgres 15 --to-time "{TIME}"': (
+        "test_both_histories_stay_restorable"
+    ),
 }
 
 
@@ -202,13 +205,14 @@ def test_documented_backup_commands_work(folder):
             use_restore_points(operator)
             lose_the_cluster(operator)
             copy_for_staging(operator)
+            assert "can be restored" in operator.follow("backup list")
             rebuild_a_standby(operator)
             assert operator.left == [], "run these recipes here, or list them in ELSEWHERE"
 
 
 @pytest.mark.quick
-def test_documented_offsite_commands_have_tests():
-    tests = Path(__file__).with_name("test_offsite.py").read_text()
+def test_the_other_documented_commands_have_tests():
+    tests = "".join(path.read_text() for path in Path(__file__).parent.glob("test_*.py"))
     assert {*ELSEWHERE} <= {*recipes("backups.md")}
     assert [name for name in ELSEWHERE.values() if f"def {name}(" not in tests] == []
 

@@ -5,6 +5,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import PurePosixPath
 
 import psutil
 import pytest
@@ -93,6 +94,13 @@ POINTS = {
 def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
     command, at, number = POINTS[point]
     interrupt_and_recover(shared, haop, command, at, number=number)
+
+
+def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(shared, haop):
+    primary = support.primary_of(shared)
+    support.run_shell_on_node(shared, primary, 'touch "$PGDATA/of-the-old-data"')
+    interrupt_and_recover(shared, haop, RESTORE, "before haop.engines.streaming.promotions.Promotions.settle")
+    assert not support.streaming(shared).data.has_file(primary, PurePosixPath("of-the-old-data"))
 
 
 @pytest.mark.soak_only

@@ -182,7 +182,6 @@ def test_dump_is_not_used_if_the_old_server_ran_since(haop, folder, old, monkeyp
     assert ask(port, "SELECT count(*) FROM orders") == (5001,)
 
 
-@pytest.mark.slow
 def test_service_is_adopted_in_place_after_an_interruption(haop, folder, monkeypatch):
     """The old service takes a write between the two attempts."""
     image, login = require_image(14), "PGUSER: postgres, PGPASSWORD: secret"

@@ -53,6 +53,25 @@ def test_guard_repoints_cascading_standby(shop: Cluster, slot: bool) -> None:
     assert upstream(shop, far) == shop.runtime.endpoint(primary, peers=True).port
 
 
+def test_running_guard_repoints_cascading_standby(shop: Cluster) -> None:
+    """A guard that starts repoints all standbys, as after a promotion. One that runs has to notice it."""
+    primary, near, far = node_names(shop)
+    process.ensure(shop.project)
+    wait_until(
+        lambda: process.status_of(shop.project, process.running_guard(shop.project)).get("primary"),
+        deadline=30,
+        waiting_for="the guard to see the primary",
+    )
+    follow(shop, far, near, slot=False)
+
+    def is_repaired() -> bool:
+        repairs = (each.detail for each in shop.project.events() if (each.action, each.node) == ("guard repair", far))
+        return any(detail.endswith(f"repointed to {primary}") for detail in repairs)
+
+    wait_until(is_repaired, deadline=60, waiting_for="the repair")
+    wait_until(lambda: shop.engine.observe().streams(far), deadline=60, waiting_for="the standby to stream")
+
+
 def test_guard_repoints_inconsistent_standby(shop: Cluster) -> None:
     _, near, far = node_names(shop)
     make_inconsistent(shop, far, near)

@@ -66,7 +66,6 @@ def test_cluster_is_restored_and_archiving_continues(haop: Haop, shop: Cluster) 
     assert support.run_shell_on_node(shop, node, f"ls {kept}/PG_VERSION")
 
 
-@pytest.mark.slow
 def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> None:
     where, known = ("-C", str(shop.project.root)), rows(shop)
     await_archived(shop)

@@ -38,7 +38,6 @@ def test_up_is_refused_while_last_primarys_host_is_off(site):
         assert (site.primary, clients.lost()) == (primary, set())
 
 
-@pytest.mark.slow
 def test_up_accept_loss_starts_without_last_primary_and_keeps_new_writes(site):
     primary = site.primary
     site.ok("down")
@@ -60,7 +59,6 @@ def test_etcd_is_rebuilt_after_quorum_loss_while_primary_runs(site):
         assert (clients.lost(), clients.two_primaries()) == (set(), [])
 
 
-@pytest.mark.slow
 def test_a_node_that_was_off_gets_the_new_passwords(site):
     machine = site.machine(standbys(site)[0])
     machine.power_off()

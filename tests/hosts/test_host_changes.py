@@ -30,7 +30,6 @@ def timeline(site):
     return site.cluster.engine.observe().primary.server.timeline
 
 
-@pytest.mark.slow
 def test_fourth_host_is_added_and_primarys_host_is_removed(site):
     before, primary = timeline(site), site.primary
     site.hosts["h4"], site.nodes["db4"] = site.spare(), "h4"
@@ -80,7 +79,6 @@ def test_the_primarys_machine_is_replaced_while_it_runs(site):
     assert (site.containers(former), timeline(site)) == (set(), before + 1)
 
 
-@pytest.mark.slow
 def test_the_primarys_machine_gets_another_address_and_keeps_its_data(site):
     before, primary = timeline(site), site.primary
     marker = site.machine(primary).folder / "docker" / "volumes" / f"{site.name}_{primary}" / "_data" / "marker"
@@ -108,7 +106,6 @@ def test_change_that_risks_etcd_quorum_is_refused(site):
     site.await_health()
 
 
-@pytest.mark.slow
 def test_all_addresses_change_while_the_cluster_is_down(site):
     site.ok("down")
     for machine in site.hosts.values():

@@ -26,7 +26,7 @@ _SINCE = (START, _FOLLOWS, _CAUGHT_UP, _CAUGHT_UP, _CAUGHT_UP, _STOPPED, _STOPPE
 
 
 @pytest.mark.parametrize("point", POINTS)
-@pytest.mark.sampled(cases="there_old_stopped")
+@pytest.mark.sampled(cases="there_old_stopped|back_old_stopped")
 def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(haop, folder, point):
     kill_and_complete(haop, folder, *POINTS[point])
 

@@ -225,7 +225,6 @@ def test_with_sync_a_commit_that_was_waiting_raises_no_alarm(haop, shop):
     assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
 
 
-@pytest.mark.slow
 def test_a_former_primary_that_is_removed_before_it_has_rejoined_may_have_lost_commits(haop, folder):
     with support.running(support.make_project(folder / "other", runtime="hosts", nodes=3)) as cluster:
         old = support.primary_of(cluster)

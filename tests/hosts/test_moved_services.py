@@ -57,7 +57,6 @@ def await_upload(cluster):
 
 
 @pytest.mark.parametrize("lost", [False, True], ids=["back", "accept-loss"])
-@pytest.mark.sampled(cases="back]")
 def test_services_follow_the_move_and_the_way_back(haop, folder, lost):
     require_compose()
     address = docker_bridge_address()
@@ -94,7 +93,6 @@ def test_services_follow_the_move_and_the_way_back(haop, folder, lost):
             assert not [title for title in receiver.titles() if title.endswith("is the primary now")]
 
 
-@pytest.mark.slow
 def test_edits_after_a_declined_move_take_effect_before_writes_stop(haop, folder):
     def decline():
         raise Refused("no")

@@ -24,6 +24,7 @@ from haop.drills.workload import Workload
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.health import Health
+from haop.model.service import State
 from haop.operations import failover, restart
 from haop.operations import up as operation
 from haop.operations.down import down
@@ -392,6 +393,18 @@ def test_a_node_is_added_and_removed(shop: Shop) -> None:
     assert not [node for node in before if "db_3" in slots(shop, node)]
     assert any(event.startswith("up: ") and "removed db-3" in event for event in shop.events())
     assert not support.processes_in(shop.root / ".haop/local/db-3")
+
+
+@pytest.mark.differs("compose")  # Compose knows only the volumes of its file
+def test_down_with_volumes_deletes_a_node_that_is_no_longer_in_haop_toml(runtime: str, folder: Path) -> None:
+    with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
+        shop = Shop(cluster.project.root, runtime)
+        remove_node(shop, "db3")
+        shop.up(consent_not_expected)
+        assert shop.cluster.runtime.orphans() == ["db3"]
+        assert shop.haop("down", "--volumes", "--yes").code == 0
+        assert shop.cluster.runtime.orphans() == []
+        assert cluster.runtime.state("db3").state is State.ABSENT
 
 
 @pytest.mark.differs("hosts")  # Patroni's engine has its own `up`

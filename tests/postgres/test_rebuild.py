@@ -10,6 +10,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from haop.cluster import Cluster
+from haop.engines.streaming.guard_actions import start_rejoin
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.model.service import State
@@ -148,6 +149,34 @@ def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     assert rejoin.rebuild(shop, standby, Quiet()).startswith("rebuild: ")
     assert not support.streaming(shop).data.has_file(standby, PurePosixPath("as-it-was"))
     assert restarts_automatically(shop, standby)
+
+
+@pytest.mark.differs("compose")  # the restart policy is part of the fence
+def test_failed_rebuild_leaves_a_former_primary_fenced(shop: Cluster) -> None:
+    old, new = support.primary_of(shop), support.standby_of(shop)
+    shop.runtime.kill(old)
+    support.promote_without_salvage(shop)
+    role = shop.secrets.replication_user
+    support.sql(shop, new, f"ALTER ROLE {role} NOREPLICATION")
+    with pytest.raises(HaopError, match=f"rebuild of {old} failed"):
+        rejoin.rebuild(shop, old, Quiet())
+    support.sql(shop, new, f"ALTER ROLE {role} REPLICATION")
+    found = shop.runtime.state(old)
+    assert (found.state, found.fenced, support.streaming(shop).data.rebuilding(old)) == (State.STOPPED, True, False)
+    assert b"FENCED by haop" in support.streaming(shop).data.read(old, PurePosixPath("postgresql.auto.conf"))
+
+
+def test_guard_clones_a_standby_with_a_lost_slot_only_if_that_is_allowed(shop: Cluster) -> None:
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    support.run_shell_on_node(shop, standby, 'touch "$PGDATA/as-it-was"')
+    lose_slot(shop, standby)
+    members = support.streaming(shop)
+    with pytest.raises(HaopError, match=f"no longer has the WAL that {standby} needs"):
+        start_rejoin(members, standby, rebuild=False)
+    assert members.data.has_file(standby, PurePosixPath("as-it-was"))
+    assert start_rejoin(members, standby, rebuild=True) == f"started to clone {primary}"
+    wait_until(lambda: shop.engine.observe().streams(standby), deadline=60, waiting_for="the clone to stream")
+    assert not members.data.has_file(standby, PurePosixPath("as-it-was"))
 
 
 @only_local  # tests the node script with planted files

@@ -1,0 +1,49 @@
+"""haop's lines in the application's override file: removing them never costs a line of the user's."""
+
+import pytest
+
+from haop.adoption import container, override
+from haop.adoption.record import ComposeProject, Override
+from haop.errors import HaopError
+
+OWN = "services:\n  app:\n    environment: { DEBUG: 1 }"
+LINES = "# >>> haop adopt\n  db: { image: endpoint }\n# <<< haop adopt\n"
+
+
+@pytest.fixture
+def file(tmp_path):
+    (path := tmp_path / "compose.override.yaml").write_text(OWN)
+    return path
+
+
+@pytest.fixture
+def planned(file):
+    project = ComposeProject(name="shop", folder=str(file.parent), files=[str(file)])
+    return Override(project=project, service="db", file=str(file), copy=f"{file}.before", text=LINES)
+
+
+def merge_to(monkeypatch, **service):
+    monkeypatch.setattr(container, "service", lambda *_: service)
+
+
+def test_lines_that_the_user_has_added_since_the_adoption_stay(planned, file, monkeypatch):
+    merge_to(monkeypatch, labels={"io.haop.guest": "shop"}, volumes=[])
+    override.write(planned, "data")
+    assert file.read_text() == f"{OWN}\n{LINES}"
+    file.write_text(f"{file.read_text()}  cache: {{ image: redis }}\n")
+    override.remove(planned)
+    assert file.read_text() == f"{OWN}\n  cache: {{ image: redis }}\n"
+
+
+@pytest.mark.parametrize(
+    ("service", "reason"),
+    [
+        ({}, "Compose ignores haop's lines"),
+        ({"labels": {"io.haop.guest": "shop"}, "volumes": [{"source": "data"}]}, "db mounts shop_data twice"),
+    ],
+)
+def test_file_is_as_before_if_the_lines_do_not_have_their_effect(planned, file, monkeypatch, service, reason):
+    merge_to(monkeypatch, **service)
+    with pytest.raises(HaopError, match=reason):
+        override.write(planned, "shop_data")
+    assert file.read_text() == OWN
