@@ -132,7 +132,10 @@ def may_start(
     verdict = may_promote(record, name, {each: Copy(found[each].history, eligible=False) for each in found}, accept)
     if verdict.risk is None or verdict.ahead:
         return verdict
-    return replace(verdict, risk=_missing_data(last_leader, silent, removed))
+    # After a clean stop etcd names no leader. If only one node's data are missing, any later writes are there.
+    missing = tuple({*silent, *blank, *removed})
+    unknown = verdict.unknown or (missing if len(missing) == 1 else ())
+    return replace(verdict, risk=_missing_data(last_leader, silent, removed), unknown=unknown)
 
 
 def _missing_data(last_leader: LastLeader | None, silent: Collection[str], removed: Collection[str]) -> str:
