@@ -44,7 +44,7 @@ STATE = """
     UNION ALL SELECT 'table ' || tablename FROM pg_tables WHERE schemaname = 'public'
     UNION ALL SELECT 'database ' || datname FROM pg_database WHERE datconnlimit <> -2"""
 # Seed and number of events. Together, the two default seeds cover a restore, a failover and a corrupt file.
-SEEDS = [(seed, 9) for seed in range(40)] if SOAK else [(339, 4), (1619, 4)]
+SEEDS = [(seed, 9) for seed in range(40)] if SOAK else [(339, 4), pytest.param(1619, 4, marks=pytest.mark.core)]
 
 
 @dataclass(frozen=True)
@@ -198,7 +198,6 @@ class History:
             file.unlink()
 
 
-@pytest.mark.core
 @pytest.mark.soak
 @pytest.mark.parametrize(("seed", "length"), SEEDS)
 def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):

@@ -1,4 +1,4 @@
-"""Durations of the tests on servers, measured on two cores. They determine what fits into the slice.
+"""Durations of tests, measured on two cores. They determine what fits into the slice, and what begins first.
 
 After `make matrix`: python -m tests.tiers.durations matrix.jsonl
 """
@@ -16,6 +16,7 @@ from tests.tiers.groups import group
 FILE = Path(__file__).with_name("durations.json")
 # Defaults for a group that was never measured, by a word in its name.
 _UNKNOWN_SECONDS = {"hosts": 60, "compose": 30, "": 15}
+_SHORT_SECONDS = 5  # a test without a server that takes less is not recorded
 _SHARED = "(shared fixtures)"
 
 
@@ -34,7 +35,7 @@ class Durations:
         return self.groups.get(group(case), {}).get(_SHARED, 0)
 
     def of_group(self, cases):
-        """The seconds of cases of one group. Tests without a server are not measured, and count as none."""
+        """The seconds of cases of one group. A group that is not in the file counts as none."""
         return self.of_fixtures(cases[0]) + sum(map(self.of_case, cases)) if group(cases[0]) in self.groups else 0
 
 
@@ -63,5 +64,6 @@ def _name(case):
 
 
 if __name__ == "__main__":
-    new = measured(entry for entry in journal.entries(Path(sys.argv[1])) if not entry["quick"])
+    found = journal.entries(Path(sys.argv[1]))
+    new = measured(each for each in found if not each["quick"] or sum(each["seconds"].values()) >= _SHORT_SECONDS)
     FILE.write_text(json.dumps(load().groups | new, indent=0, sort_keys=True) + "\n")

@@ -86,6 +86,15 @@ def test_a_node_without_data_may_have_been_the_primary_that_etcd_has_forgotten(f
     assert (verdict.allowed, bool(verdict.risk)) == (allowed, is_reported)
 
 
+@pytest.mark.parametrize(
+    ("silent", "blank", "named"),
+    [(["db1"], [], ("db1",)), (["db1", "db4"], [], ()), (["db1"], ["db4"], ()), ([], ["db4"], ())],
+)
+def test_without_a_known_leader_a_loss_names_only_the_one_node_that_can_have_it(silent, blank, named):
+    verdict = may_start("db3", STANDBYS, replace(ASYNC, leader=None), silent=silent, blank=blank, removed=())
+    assert (verdict.allowed, verdict.unknown) == (False, named)
+
+
 def test_a_removed_node_counts_unless_etcd_rules_it_out():
     assert "db4 may have later data" in risk(STANDBYS, None, silent=(), blank=(), removed=["db4"])
     assert risk(STANDBYS, SYNC, silent=(), blank=(), removed=["db1"]) is None

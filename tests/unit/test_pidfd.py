@@ -12,12 +12,13 @@ import pytest
 from haop.docker import kernel
 from haop.system import pidfd
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has pidfds")
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has pidfds")  # from 5.3 on
 
 
 def test_container_is_killed_by_a_python_without_pidfd_functions(monkeypatch):
     monkeypatch.delattr(os, "pidfd_open", raising=False)
     monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
+    assert pidfd._is_available()
     with subprocess.Popen(("sleep", "20")) as process:
         monkeypatch.setattr(kernel, "_groups", lambda pid: b"0::/docker/abc" if int(pid) == process.pid else b"")
         with FileIO(kernel.init_pidfd({"Id": "abc", "State": {"Pid": process.pid}})) as watched:

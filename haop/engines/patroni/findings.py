@@ -171,7 +171,7 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
 
 
 def _not_read(part: str, why: str) -> Finding:
-    """Only an info: a member of etcd that is down is reported as such, and a slow one is no danger."""
+    """Only an info: a failed read endangers no data, and a member that is down has a finding of its own."""
     return replace(not_examined(part, why), severity=Severity.INFO)
 
 

@@ -132,9 +132,9 @@ def may_start(
     verdict = may_promote(record, name, {each: Copy(found[each].history, eligible=False) for each in found}, accept)
     if verdict.risk is None or verdict.ahead:
         return verdict
-    # After a clean stop etcd names no leader. If only one node's data are missing, any later writes are there.
-    missing = tuple({*silent, *blank, *removed})
-    unknown = verdict.unknown or (missing if len(missing) == 1 else ())
+    # etcd names no leader after the clean stop of a cluster without a promotion. A node without data may be new.
+    missing = (*silent, *removed)
+    unknown = verdict.unknown or (missing if len(missing) == 1 and not blank else ())
     return replace(verdict, risk=_missing_data(last_leader, silent, removed), unknown=unknown)
 
 

@@ -9,7 +9,7 @@ if [ ! -e /etc/mediawiki/LocalSettings.php ]; then
     cat >> /etc/mediawiki/LocalSettings.php <<'SETTINGS'
 $wgPingback = false;
 $wgRateLimits = [];
-// A request whose server is killed sometimes loops without a connection, also beside a plain container. These are
+// A request whose server is killed sometimes loops without a connection, also without haop. These are
 // seconds of CPU time, so a request that waits for the endpoint is not ended.
 set_time_limit( 4 );
 $wgTransactionalTimeLimit = 4;

@@ -91,9 +91,9 @@ def wait_for_removed_standbys(monkeypatch):
     ids=lambda value: getattr(value, "__name__", ""),
 )
 def test_the_search_finds_a_wrong_rule(monkeypatch, put_back, found):
-    """Among the histories that end with the loss of the primary's disk."""
+    """Among the histories that end with the loss of the primary's disk; the few with a long delay come first."""
     put_back(monkeypatch)
     with pytest.raises(AssertionError, match=found):  # noqa: PT012 - the search is the loop
-        for history in histories(["sync"]):
+        for history in sorted(histories(["sync"]), key=lambda history: history[3] < REMOVED_SECONDS):
             if history[1][1] == 1 and history[2] == ("lose_the_disk", 0):
                 play(history)
