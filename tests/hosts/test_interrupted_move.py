@@ -39,6 +39,23 @@ def test_a_move_that_was_killed_at_a_random_instant_is_completed_by_the_next(hao
     kill_and_complete(haop, folder, VERIFIED, back=repetition % 2, sooner=instant)
 
 
+def test_accept_loss_after_a_killed_move_back_keeps_what_was_copied_back(haop, folder):
+    """The new cluster is lost, and the old node that has followed it is stopped."""
+    require_compose()
+    old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
+    with support.running(old), move_target(old, folder / "new") as new:
+        move = ("-C", str(old.project.root), "move", "--yes")
+        assert (done := haop(*move, str(new.project.root))).code == 0, done
+        support.sql(new, support.primary_of(new), "CREATE TABLE later AS SELECT 1 AS n")
+        interrupt((*move, "--back"), _CAUGHT_UP)
+        assert "accepts writes" in (refused := when_unlocked(haop, *move, "--back", "--accept-loss")).err, refused
+        for name in (support.standby_of(new), support.primary_of(new)):
+            new.runtime.kill(name)
+        support.crash(old)
+        assert (done := haop(*move, "--back", "--accept-loss")).code == 0, done
+        assert support.sql(old, support.primary_of(old), "TABLE later") == [(1,)]
+
+
 def kill_and_complete(haop, folder, at, back, sooner=None):
     require_compose()
     old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)

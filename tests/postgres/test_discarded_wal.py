@@ -19,6 +19,8 @@ def test_concurrent_collection_of_discarded_wal_is_complete(folder: Path) -> Non
         (discarded / name).mkdir(parents=True)
         for number in range(_SEGMENTS):
             (discarded / name / f"00000001000000000000000{number}").write_bytes(bytes([number]) * 2**20)
+        (interrupted := cluster.project.state / "salvage" / ".making-db1" / name).mkdir(parents=True)
+        (interrupted / "00000001000000000000000F").write_bytes(b"of a copy that was killed")
         owner = support.local(cluster).run_as
         run(("chown", "-R", f"{owner.uid}:{owner.gid}", str(cluster.project.state / "local")))
         with ThreadPoolExecutor(max_workers=3) as pool:

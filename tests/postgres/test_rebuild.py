@@ -166,6 +166,25 @@ def test_failed_rebuild_leaves_a_former_primary_fenced(shop: Cluster) -> None:
     assert b"FENCED by haop" in support.streaming(shop).data.read(old, PurePosixPath("postgresql.auto.conf"))
 
 
+@pytest.mark.differs("compose")  # ContainerFence.cancel_rebuild
+def test_ctrl_c_before_the_clone_leaves_the_standby_with_its_data(shop: Cluster, monkeypatch) -> None:
+    standby, start, starts = support.standby_of(shop), shop.runtime.start, []
+    support.run_shell_on_node(shop, standby, 'touch "$PGDATA/before-ctrl-c"')
+
+    def interrupted_once(service):
+        starts.append(service.name)
+        if len(starts) == 1:
+            raise KeyboardInterrupt
+        start(service)
+
+    monkeypatch.setattr(shop.runtime, "start", interrupted_once)
+    with pytest.raises(KeyboardInterrupt):
+        rejoin.rebuild(shop, standby, Quiet())
+    assert not support.streaming(shop).data.rebuilding(standby)
+    wait_until(lambda: shop.engine.observe().streams(standby), deadline=30, waiting_for="the old data to follow")
+    assert support.streaming(shop).data.has_file(standby, PurePosixPath("before-ctrl-c"))
+
+
 def test_guard_clones_a_standby_with_a_lost_slot_only_if_that_is_allowed(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.run_shell_on_node(shop, standby, 'touch "$PGDATA/as-it-was"')

@@ -164,12 +164,14 @@ class Rebuild:
 
     @contextmanager
     def _restored_on_error(self, *, start_again: bool) -> Iterator[None]:
+        # Asked first: in a volume, a standby that had no marker is left with one that makes it rejoin.
+        was_fenced = self._runtime.state(self._node).fenced
         try:
             yield
         except BaseException:
             self._runtime.stop(self._node)  # stop the unfinished clone, also on Ctrl-C
             self._members.data.cancel_rebuild(self._node)
-            if self._runtime.state(self._node).fenced:
+            if (was_fenced and self._runtime.state(self._node).fenced) or self._members.data.rebuilding(self._node):
                 self._members.data.fence(self._node)
             elif start_again:
                 self._runtime.start(self._members.services()[self._node])
