@@ -1,10 +1,13 @@
-# The libraries of haop's notifier, and Prometheus. postgres_exporter is only for existing dashboards.
+# The libraries of haop's guard and notifier; for [monitoring] also Prometheus, with postgres_exporter for existing dashboards.
 FROM python:3.13-slim
+COPY requirements.txt /opt/haop/
+RUN pip install --no-cache-dir --require-hashes --requirement /opt/haop/requirements.txt && install -d -o 9090 -g 9090 /data
+ARG PROMETHEUS=yes
 # No pinned version: it follows the Debian release, and gets its fixes.
 # hadolint ignore=DL3008
-RUN apt-get update && apt-get install --yes --no-install-recommends prometheus prometheus-postgres-exporter \
-    && rm -rf /var/lib/apt/lists/* && install -d -o 9090 -g 9090 /data
-COPY requirements.txt /opt/haop/
-RUN pip install --no-cache-dir --require-hashes --requirement /opt/haop/requirements.txt
+RUN if [ "$PROMETHEUS" = yes ]; then \
+        apt-get update && apt-get install --yes --no-install-recommends prometheus prometheus-postgres-exporter \
+        && rm -rf /var/lib/apt/lists/*; \
+    fi
 # hadolint ignore=DL3066
 USER 9090

@@ -22,7 +22,7 @@ from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, render
 from haop.operations.init import InitOptions
-from haop.project import CONFIG, ENV, Project, rendering
+from haop.project import CONFIG, ENV, rendering
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 
@@ -142,7 +142,7 @@ def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsi
     spec = replace(cluster.project.spec, sidecars={each.name: each for each in sidecars})
     keys = {key: value for key, value in source.secrets.values.items() if key in Offsite.keys}
     secrets = replace(cluster.secrets, values={**cluster.secrets.values, **keys})
-    return Cluster.of(Project(cluster.project.root, spec), secrets=secrets)
+    return Cluster.of(replace(cluster.project, spec=spec), secrets=secrets)
 
 
 @contextmanager

@@ -241,4 +241,4 @@ def _discard(service: BackupService, node: str) -> None:
 
 def _staged_marker(cluster: Cluster) -> Path:
     """The state file that names the node that may have a staged copy."""
-    return cluster.project.state / "restoring"
+    return cluster.project.records / "restoring"

@@ -1,4 +1,4 @@
-"""The guard as its own process, in the background or under systemd: `python -P -m haop.cli.guard_process DIR`.
+"""The guard as its own process: `python -P -m haop.cli.guard_process DIR`; for its service, DIR is the cluster's home.
 
 It imports neither typer nor the other commands, which would take memory for as long as the guard runs.
 """
@@ -8,44 +8,76 @@ import logging
 import signal
 import sys
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from haop import project
 from haop.cli import terminal
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.guard import process
+from haop.guard import own_container, process
 from haop.guard.loop import Guard
+from haop.project import applied, placement
 from haop.system import priority, privileges
 
+_LOG = logging.getLogger("haop.guard")
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-def watch(cluster: Cluster) -> None:
-    """Run the guard until a signal stops it; an action in progress is completed first.
+
+def watch(found: project.Project) -> None:
+    """Run the guard with the applied copy, until a signal stops it; an action in progress is completed first.
 
     Raises:
         Refused: a guard for this cluster is already running, or its engine promotes by itself.
     """
+    cluster = Cluster.of(found)
     if cluster.engine.guard_operations is None:
         raise Refused("no guard runs here: Patroni fails over by itself", hint="haop status")
-    logging.basicConfig(format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
-    logging.getLogger("haop.guard").setLevel(logging.INFO)
-    stop = threading.Event()
-    with priority.raised() as (granted, lateness), process.hold_lock(cluster.project, granted) as lock:
-        gc.freeze()  # so that a garbage collection during a failover does not scan all modules
-        signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-        handlers = [signal.signal(number, lambda *_: stop.set()) for number in signals]
-        try:
+    is_service = own_container.is_service(found)
+    form = "UTC [%(process)d] %(levelname)s:  haop: " if is_service else ""  # what `haop logs` reads
+    logging.basicConfig(format=f"%(asctime)s.%(msecs)03d {form}%(message)s", datefmt="%Y-%m-%d %H:%M:%S")
+    _LOG.setLevel(logging.INFO)
+    with priority.raised() as (granted, lateness), _until_signal() as stop:
+        if is_service and not _await_turn(found, stop):
+            return
+        with process.hold_lock(found, granted) as lock:
+            gc.freeze()  # so that a garbage collection during a failover does not scan all modules
             Guard(cluster, lock, lateness.seconds).run(stop)
-        finally:
-            for number, handler in zip(signals, handlers, strict=True):
-                signal.signal(number, handler)
+
+
+@contextmanager
+def _until_signal() -> Iterator[threading.Event]:
+    stop = threading.Event()
+    handlers = [signal.signal(number, lambda *_: stop.set()) for number in _SIGNALS]
+    try:
+        yield stop
+    finally:
+        for number, handler in zip(_SIGNALS, handlers, strict=True):
+            signal.signal(number, handler)
+
+
+def _await_turn(found: project.Project, stop: threading.Event) -> bool:
+    """Idle while another guard runs, or none is wanted: Docker would restart a service that exits, again and again."""
+    version = applied.version(found)
+    if process.running_guard(found):
+        _LOG.info("another guard is running: this one waits")
+    while process.running_guard(found) or not found.spec.guard.enabled:
+        own_container.beat(process.STALLED_SECONDS)
+        if stop.wait(1) or applied.version(found) != version:
+            return False
+    return True
 
 
 def main(folder: Path) -> None:
     terminal.clear_libpq_environment()
     try:
-        privileges.become_owner(folder, (folder / project.CONFIG).resolve())
-        watch(Cluster.of(project.load(folder)))
+        if folder.parent != placement.HOMES:
+            privileges.become_owner(folder, (folder / project.CONFIG).resolve())
+        found = project.load_applied(folder) or project.load(folder)
+        if found.is_applied and found.spec.guard_is_service and not own_container.is_service(found):
+            raise Refused("the guard of this cluster is a service of its stack", hint="haop guard uninstall")
+        watch(found)
     except (HaopError, OSError) as error:
         if (code := terminal.report_error(error)) is None:
             raise

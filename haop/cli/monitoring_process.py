@@ -6,6 +6,7 @@ It exits when its standard input is closed.
 import logging
 import sys
 import threading
+import time
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -20,27 +21,37 @@ from haop.monitoring.notifier import Notifier, start_supervised
 from haop.monitoring.snapshot import Sampler
 from haop.system.clock import SYSTEM_CLOCK
 
+_NOTIFIER_SECONDS = 20.0  # the container asks every few seconds
+
 
 def main(folder: Path) -> None:
     logging.basicConfig(format="%(message)s")
-    cluster = Cluster.of(project.load(folder))
+    cluster = Cluster.of(project.load_applied(folder) or project.load(folder))
     spec, pages = cluster.project.spec, server.Pages(Sampler(cluster))
-    start_supervised(partial(delivery.send_heartbeats, cluster.secrets.values.get(HEARTBEAT)))
+    notifiers: list[Notifier] = []
+
+    def can_alert() -> bool:
+        if service_name(spec):
+            return time.monotonic() - pages.notifier_seen_at < _NOTIFIER_SECONDS
+        return not spec.notify or any(notifier.can_alert() for notifier in notifiers)
+
+    start_supervised(partial(delivery.send_heartbeats, cluster.secrets.values.get(HEARTBEAT), can_alert))
     if spec.guard.metrics:
         start_supervised(partial(server.serve_port, spec.guard.metrics, pages.page))
     if service_name(spec):
-        start_supervised(partial(server.serve_socket, cluster.project.state / SOCKET, pages.page))
-    if spec.notify:
-        start_supervised(partial(_notify, cluster, pages))
+        start_supervised(partial(server.serve_socket, cluster.project.records / SOCKET, pages.page))
+    elif spec.notify:
+        start_supervised(partial(_notify, cluster, pages, notifiers))
     sys.stdin.buffer.read()
 
 
-def _notify(cluster: Cluster, pages: server.Pages) -> None:
+def _notify(cluster: Cluster, pages: server.Pages, running: list[Notifier]) -> None:
     recipients = delivery.recipients(delivery.addresses(cluster.secrets.values))
     guard = process.running_guard(cluster.project)  # it may have acted while this process started
     since = datetime.fromisoformat(guard.since) if guard else SYSTEM_CLOCK.now()
-    file = cluster.project.state / "guard" / STATE_FILE
-    Notifier(cluster.project.spec.name, recipients, file, since).run(pages.observation, threading.Event())
+    file = cluster.project.records / "guard" / STATE_FILE
+    running[:] = [Notifier(cluster.project.spec.name, recipients, file, since)]
+    running[0].run(pages.observation, threading.Event())
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 from typer.models import ArgumentInfo, OptionInfo
 
-from haop.errors import DeadlineExceeded, Refused
+from haop.errors import BadConfiguration, DeadlineExceeded, Refused
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
@@ -17,6 +17,13 @@ if TYPE_CHECKING:
 JsonOption = Annotated[bool, typer.Option("--json", help="Print only JSON on standard output.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the plan, change nothing.")]
+
+# The commands that only look, and those for an emergency.
+_WORK_FROM_APPLIED = {
+    "status", "check", "doctor", "logs", "events", "metrics", "dsn", "psql", "failover", "down", "acknowledge",
+    "guard status", "guard pause", "guard resume", "guard stop", "backup list", "salvage list", "drill list",
+    "drill history", "drill show",
+}  # fmt: skip
 
 
 def _complete_node(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -85,12 +92,13 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     return cluster
 
 
-def load_project(ctx: typer.Context, *, as_root: bool = False) -> "Project":
+def load_project(ctx: typer.Context, *, as_root: bool = False, applied: bool = False) -> "Project":
     """The project that contains the working folder. Root switches to the project's owner, and prints that it does.
 
     Args:
         ctx: the command's context.
         as_root: the command stays root, because it changes the machine; the project is read with its owner's rights.
+        applied: prefer the applied copy. Some commands use it anyway while `haop.toml` or `.env` cannot be used.
 
     Raises:
         Refused: there is no project, or its owner cannot run haop.
@@ -103,7 +111,22 @@ def load_project(ctx: typer.Context, *, as_root: bool = False) -> "Project":
         with owner.files():
             return project.load(root)
     become_owner(root, (root / project.CONFIG).resolve())
-    return project.load(root)
+    if applied:
+        return project.load_applied(root) or project.load(root)
+    if ctx.command_path.partition(" ")[2] not in _WORK_FROM_APPLIED:
+        return project.load(root)
+    try:
+        loaded = project.load(root)
+        if loaded.applied.is_dir():
+            loaded.secrets(exposed=True)
+    except BadConfiguration as error:
+        if not (fallback := project.load_applied(root)):
+            raise
+        from haop.cli.output.console import warn
+
+        warn(f"{error.message}; this command uses the configuration of the last haop up", error.hint)
+        return fallback
+    return loaded
 
 
 def become_owner(folder: Path, *more: Path) -> None:

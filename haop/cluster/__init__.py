@@ -101,7 +101,7 @@ class Cluster:
             secrets=self.secrets.values,
             authority=ca_file.read_text(encoding="utf-8") if ca_file.exists() else "",
             require_tls=spec.require_tls,
-            config=self.project.root / CONFIG,
+            config=self.project.source / CONFIG,
             tls=self.project.tls,
             certify=partial(_certificate, self.project.tls),
         )
@@ -167,7 +167,7 @@ def _runtime(project: Project, secrets: Secrets) -> Runtime:
         return HostsRuntime(project, secrets.cluster_id)
     from haop.runtimes.local.runtime import LocalRuntime  # noqa: PLC0415 - see above
 
-    return LocalRuntime(project.spec, project.state, project.stack)
+    return LocalRuntime(project)
 
 
 def _certificate(folder: Path, name: str) -> tuple[str, str]:

@@ -9,6 +9,7 @@ from haop.features import modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.project import Project
+from haop.project.placement import Placement
 from haop.system.progress import Progress
 
 
@@ -19,6 +20,10 @@ class Feature:
     def name(self) -> str:
         """The name of the feature's package."""
         return self.__module__.removesuffix(".feature").rpartition(".")[2]
+
+    def place(self, cluster: Cluster, placement: Placement, progress: Progress | None) -> Placement:
+        """The placement, without what the feature cannot have on this machine. With `progress` it may take a while."""
+        return placement
 
     def before_up(self, cluster: Cluster) -> None:
         """Raise `Refused` if the feature could not start. Changes nothing."""

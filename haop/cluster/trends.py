@@ -108,7 +108,7 @@ class History:
 def read(project: Project) -> History:
     """The stored samples; none if the file is missing or damaged."""
     try:
-        samples = [_parsed(each) for each in json.loads((project.state / _FILE).read_bytes())]
+        samples = [_parsed(each) for each in json.loads((project.records / _FILE).read_bytes())]
     except (OSError, ValueError, TypeError, KeyError, AttributeError):
         samples = []
     return History(samples, SYSTEM_CLOCK.now().timestamp())
@@ -116,7 +116,7 @@ def read(project: Project) -> History:
 
 def forget(project: Project) -> None:
     """Remove the samples."""
-    (project.state / _FILE).unlink(missing_ok=True)
+    (project.records / _FILE).unlink(missing_ok=True)
 
 
 def _parsed(stored: Mapping[str, Any]) -> Sample:
@@ -145,8 +145,8 @@ def sample(cluster: Cluster) -> None:
     )
     text = json.dumps([asdict(each) for each in History([*before.samples, new], before.now).thinned()])
     with suppress(OSError):
-        if cluster.project.state.is_dir():  # a project that was deleted must not come back
-            state_file.replace(cluster.project.state / _FILE, text, durable=False)
+        if cluster.project.records.is_dir():  # a project that was deleted must not come back
+            state_file.replace(cluster.project.records / _FILE, text, durable=False)
 
 
 def _counters(cluster: Cluster, name: str) -> Counters | None:

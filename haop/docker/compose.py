@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -80,6 +80,16 @@ def pull(image: str, engine: str | None, report: Callable[[str], None]) -> None:
         CommandFailed: with the last lines of its output.
     """
     watch(("docker", "pull", image), report, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
+
+
+def build(image: str, folder: Path, arguments: Mapping[str, str], report: Callable[[str], None]) -> None:
+    """Build an image before a Compose file names it.
+
+    Raises:
+        CommandFailed: with the last lines of its output.
+    """
+    options = [f"--build-arg={name}={value}" for name, value in arguments.items()]
+    watch(("docker", "build", "--force-rm", "--tag", image, *options, str(folder)), report, environment=_environment())
 
 
 def check_version() -> None:

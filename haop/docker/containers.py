@@ -462,17 +462,22 @@ class Containers:
                 raise Refused(f"the network {name} exists, and does not belong to this cluster", hint=hint)
 
     def remove_network(self, name: str) -> None:
-        """Remove a network of this cluster."""
+        """Remove a network of this cluster, unless another container still uses it."""
         with translate_errors(f"remove the network {name}"):
             for network in self.client.networks(filters={"label": f"{IDENTITY}={self.identity}"}):
-                if network["Name"] == name:
+                if network["Name"] == name and not self.client.inspect_network(network["Id"])["Containers"]:
                     self.client.remove_network(network["Id"])
 
     def remove(self, service: str) -> None:
-        """Remove a container, if there is one."""
+        """Remove a container, if there is one, with the anonymous volumes that its image declares."""
         if found := self.inspect(service):
             with translate_errors(f"remove {service}"), suppress(NotFound):
-                self.client.remove_container(found["Id"], force=True)
+                self.client.remove_container(found["Id"], force=True, v=service not in self._guests)
+
+    def wait(self, service: str) -> int:
+        """Wait until a container has exited; returns its exit code."""
+        with translate_errors(f"wait for {service}"):
+            return int(self.client.wait(self.id(service))["StatusCode"])
 
     def _was_auto_created(self, name: str) -> bool:
         """Whether Docker auto-created the volume for the stack's container, after the original was deleted."""

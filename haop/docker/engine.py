@@ -137,6 +137,12 @@ def stop_container(client: APIClient, container: str, name: str, seconds: int, p
         client.stop(container, timeout=0)
 
 
+def socket_path() -> str | None:
+    """The path of the socket through which `connect` reaches Docker; None if it uses the network."""
+    _, separator, path = str(_parameters().get("base_url")).partition("unix://")
+    return path if separator else None
+
+
 def _parameters() -> dict[str, Any]:
     if os.environ.get("DOCKER_HOST"):
         return dict(kwargs_from_env())

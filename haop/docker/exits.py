@@ -64,7 +64,7 @@ class _Observer:
             client = connect()  # a separate connection, because a stream blocks it
             # From the exact time of the last check: a container may exit and restart before the stream starts.
             stream = client.events(decode=True, since=since, filters=self._filters)  # type: ignore[call-overload]
-            closer = threading.Thread(target=_close_when, args=(stream, self._until), daemon=True)
+            closer = threading.Thread(target=close_when, args=(stream, self._until), daemon=True)
             closer.start()
             try:
                 # Containers that exited between two streams, or while Docker was down.
@@ -146,6 +146,6 @@ def _now() -> str:
     return f"{time.time():.6f}"
 
 
-def _close_when(stream: Any, until: threading.Event) -> None:
+def close_when(stream: Any, until: threading.Event) -> None:
     until.wait()
     stream.close()

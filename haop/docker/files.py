@@ -111,6 +111,11 @@ class ContainerFiles:
         found = self._stat(service, path)
         return int(found["size"]) if found else None
 
+    def modified(self, service: str, path: PurePosixPath) -> str | None:
+        """The time of a file's last change, as Docker writes it; None if it does not exist."""
+        found = self._stat(service, path)
+        return str(found["mtime"]) if found else None
+
     def link(self, service: str, path: PurePosixPath) -> str | None:
         """The target of a symbolic link in a container; None if the path is no link."""
         found = self._stat(service, path)

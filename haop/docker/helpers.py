@@ -1,5 +1,7 @@
 """Temporary containers: self-removing helpers, programs without a network, device probes."""
 
+import io
+import tarfile
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -220,6 +222,28 @@ def is_writable(containers: Containers, image: str, device: str, target: str) ->
             return not client.wait(container["Id"])["StatusCode"]
         finally:
             client.remove_container(container["Id"], force=True, v=True)
+
+
+def read_volume(containers: Containers, volume: str, path: str) -> bytes | None:
+    """A file of a volume that no container may use any more; None if it does not exist.
+
+    Docker gives access to files only through a container. It is never started, so any image will do.
+    """
+    client = containers.client
+    with translate_errors(f"read the volume {volume}"):
+        if not (images := client.images(quiet=True)):
+            raise Refused(f"Docker needs an image to read the volume {volume}", hint="pull any: docker pull postgres")
+        settings = client.create_host_config(binds=[f"{volume}:/volume:ro"], network_mode="none")
+        container = client.create_container(images[0], entrypoint=["none"], host_config=settings)["Id"]
+        try:
+            stream, _ = client.get_archive(container, f"/volume/{path}")
+            with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as archive:
+                file = archive.extractfile(archive.getmembers()[0])
+                return file.read() if file else None
+        except NotFound:
+            return None
+        finally:
+            client.remove_container(container, force=True, v=True)
 
 
 def ensure_folder(containers: Containers, image: str, path: str) -> set[str]:

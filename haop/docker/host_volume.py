@@ -22,6 +22,7 @@ _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC  # a pipe in 
 _FOLDER = os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC
 _WRITE = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _CHUNK = 2**17
+_VOLUMES = "HAOP_VOLUMES"  # in the guard's container: the folder with the nodes' volumes, each under its name or path
 
 
 class DirectAccessError(Exception):
@@ -41,9 +42,14 @@ class HostVolume:
         """The volume of a container that has this path; None if its folder is not accessible."""
         inside = [found for found in container["Mounts"] if path.is_relative_to(found["Destination"])]
         mount = max(inside, key=lambda found: len(found["Destination"]), default=None)
-        if not mount or not os.access(mount.get("Source", ""), os.R_OK | os.W_OK | os.X_OK):
+        if not mount:
             return None
-        return cls(mount["Source"], PurePosixPath(mount["Destination"]), mount.get("Name", ""))
+        source = mount.get("Source", "")
+        if prefix := os.environ.get(_VOLUMES):
+            source = f"{prefix}/{mount.get('Name') or source}"
+        if not os.access(source, os.R_OK | os.W_OK | os.X_OK, effective_ids=True):
+            return None
+        return cls(source, PurePosixPath(mount["Destination"]), mount.get("Name", ""))
 
     def is_at(self, modified: str) -> bool:
         """Whether the folder's mtime matches Docker's: another Docker may have a volume with the same name.

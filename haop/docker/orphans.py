@@ -6,6 +6,7 @@ from docker.errors import NotFound
 
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
+from haop.docker.volumes import INTERNAL
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _VOLUME = "com.docker.compose.volume"
@@ -19,7 +20,15 @@ def find(containers: Containers, project: str) -> set[str]:
         listed = containers.client.containers(all=True, filters={"label": [mine, "com.docker.compose.oneoff=False"]})
         volumes = containers.client.volumes(filters={"label": mine})["Volumes"] or []
     names = {volume["Labels"][_VOLUME] for volume in volumes}
-    return {c["Labels"][_SERVICE] for c in listed} | {name for name in names if containers.volume_exists(name)}
+    found = {c["Labels"][_SERVICE] for c in listed} | {name for name in names if containers.volume_exists(name)}
+    return found - {c["Labels"][_SERVICE] for c in listed if INTERNAL in c["Labels"]}
+
+
+def internal(containers: Containers) -> set[str]:
+    """The services that haop has added to the stack by itself."""
+    labels = [f"{_PROJECT}={containers.project}", INTERNAL, "com.docker.compose.oneoff=False"]
+    with translate_errors("list containers"):
+        return {c["Labels"][_SERVICE] for c in containers.client.containers(all=True, filters={"label": labels})}
 
 
 def volumes(containers: Containers) -> frozenset[tuple[str, str]]:

@@ -15,16 +15,19 @@ from docker.errors import APIError, NotFound
 from haop.docker.engine import translate_errors, with_retries
 from haop.errors import Refused
 
+INTERNAL = "io.haop.internal"  # the label of a container that haop adds and removes by itself
+
 
 def users(client: docker.APIClient, volume: str, *, stopped: bool = False) -> list[dict[str, Any]]:
     """The running containers that mount a volume or a folder of this machine; with `stopped`, all containers.
 
-    This includes containers that mount the volume's folder, or one below it, by its path.
+    This includes containers that mount the volume's folder, or one below it, by its path; but not the guard.
     """
     with translate_errors(f"list the containers that use {volume}"):
         listed: list[dict[str, Any]] = client.containers(all=stopped)
     folder = _folder(client, volume)
-    return [c for c in listed if any(_mounts_volume(mount, volume, folder) for mount in c["Mounts"])]
+    others = (container for container in listed if INTERNAL not in container["Labels"])
+    return [c for c in others if any(_mounts_volume(mount, volume, folder) for mount in c["Mounts"])]
 
 
 def _folder(client: docker.APIClient, volume: str) -> str:

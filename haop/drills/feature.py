@@ -50,7 +50,7 @@ def finish(cluster: Cluster) -> None:
         DeadlineExceeded: a standby does not replay the removal of the table.
     """
     cluster.engine.await_replay(_drop_ledger(cluster))
-    for unfinished in (cluster.project.state / "drills").glob("*.new"):
+    for unfinished in cluster.project.drills.glob("*.new"):
         unfinished.unlink(missing_ok=True)
     intent.clear(cluster.project)
 

@@ -107,7 +107,7 @@ def read(path: Path) -> Report:
 
 
 def _files(project: Project) -> dict[str, Path]:
-    return {path.stem: path for path in sorted((project.state / "drills").glob("*.json"))}
+    return {path.stem: path for path in sorted(project.drills.glob("*.json"))}
 
 
 def regressions(reports: Sequence[Report], baseline: Report | None) -> Iterator[str]:
@@ -155,7 +155,7 @@ class Evidence:
 
 def collect(project: Project, report: Report) -> Evidence:
     """Hash haop.toml and the files of a report that has just been stored, and find the previous run."""
-    files = [project.root / CONFIG, *sorted((project.state / "drills").glob(f"{report.id}.*"))]
+    files = [project.source / CONFIG, *sorted(project.drills.glob(f"{report.id}.*"))]
     earlier = (each for each in history(project).reports if each.id < report.id and each.fault == report.fault)
     return Evidence(
         {file.name: sha256(file.read_bytes()).hexdigest() for file in files if file.exists()}, next(earlier, None)

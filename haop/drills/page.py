@@ -46,7 +46,7 @@ class Lane:
 
 def page_of(project: Project, drill: str) -> Path:
     """The path of a run's HTML report."""
-    return project.state / "drills" / f"{drill}.html"
+    return project.drills / f"{drill}.html"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

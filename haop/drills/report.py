@@ -307,7 +307,7 @@ def _require_bounded(key: str, value: object) -> None:
 
 def compile_report(run: Run) -> Report:
     """Measure and judge a finished drill, and store its report and ledger under `.haop/drills/`."""
-    ledger, folder = run.ledger, run.cluster.project.state / "drills"
+    ledger, folder = run.ledger, run.cluster.project.drills
     start, end, fault_at = ledger.begun_at, ledger.ended_at, ledger.fault_at
     measured, promoter = measure(ledger), _promoter(run)
     old = (str(run.cluster.runtime.endpoint(ledger.old_primary)), f"{ledger.old_primary}:5432")

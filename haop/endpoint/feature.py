@@ -115,6 +115,7 @@ class EndpointSupervisor:
         sidecars = cluster.project.spec.sidecars
         self._due = {name: 0.0 for name, sidecar in sidecars.items() if isinstance(sidecar, PrimaryEndpoint)}
         self._backoff = dict.fromkeys(self._due, _PROBE_SECONDS)  # doubles while an endpoint keeps dying
+        self.names = tuple(self._due)
 
     def due_for_restart(self, now: float) -> Iterator[str]:
         """The endpoints that are due for a restart."""

@@ -284,6 +284,9 @@ class GuardOperations(Protocol):
             OSError: the disk is full.
         """
 
+    def adopt_configuration(self) -> None:
+        """Set the passwords, and reload the settings, that `docker compose up` has applied."""
+
     def keep_spare_session(self, node: str, *, candidate: bool) -> None:
         """Keep a spare session on a failover candidate; close the session if the node is not a candidate."""
 

@@ -76,10 +76,10 @@ def collect_in_step(project: Project, store: Store, progress: Progress) -> str:
 @contextmanager
 def _exclusive(project: Project) -> Iterator[None]:
     """A lock: a command and the guard may collect at the same time, and would delete each other's partial copies."""
-    lock = project.state / "collecting"
+    lock = project.records / "collecting"
     with ExitStack() as opened:
         wait_until(
-            lambda: opened.enter_context(locks.locked(project.root, lock, {})),
+            lambda: opened.enter_context(locks.locked(project.records.parent, lock, {})),
             deadline=_WAIT_SECONDS,
             pause=0.05,
             waiting_for="another command to collect WAL",
@@ -164,4 +164,4 @@ def _describe(folder: Path, node: str, name: str) -> DiscardedWal:
 
 
 def _folder(project: Project) -> Path:
-    return project.state / SALVAGE
+    return project.records / SALVAGE

@@ -11,9 +11,8 @@ from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, connected
 from haop.project import Project, Secrets
 from haop.project.audit import record
+from haop.project.records import KNOWN_PASSWORD
 from haop.system import state_file
-
-_KNOWN_FILE = "secrets/superuser_password"
 
 
 def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
@@ -120,7 +119,7 @@ def remember(project: Project, secrets: Secrets) -> None:
 def _known_passwords(project: Project) -> tuple[str, ...]:
     """The superuser's last valid password; during a change, preceded by the new one."""
     try:
-        return tuple((project.state / _KNOWN_FILE).read_text(encoding="utf-8").split("\n"))
+        return tuple((project.records / KNOWN_PASSWORD).read_text(encoding="utf-8").split("\n"))
     except FileNotFoundError:
         return ()
 
@@ -128,6 +127,6 @@ def _known_passwords(project: Project) -> tuple[str, ...]:
 def _remember(project: Project, *passwords: str) -> None:
     """Write the passwords atomically, readable only by the owner of the project."""
     if _known_passwords(project) != passwords:
-        known = project.state / _KNOWN_FILE
+        known = project.records / KNOWN_PASSWORD
         known.parent.mkdir(mode=0o700, exist_ok=True)
         state_file.replace(known, "\n".join(passwords), mode=0o600)

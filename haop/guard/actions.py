@@ -59,7 +59,7 @@ class Actions:
         project, now = self._cluster.project, SYSTEM_CLOCK.now()
         with suppress(KeyError, TypeError, ValueError):  # no guard has run before
             last = datetime.fromisoformat(process.last_status(project)["at"])
-            if project.spec.notify and now - last > _LATE_START:
+            if project.spec.notify and not project.spec.guard_is_service and now - last > _LATE_START:
                 detail = f"no guard has watched for {elapsed(last, now)}"
                 self._record("guard late start", "done", None, detail, time.monotonic())
 

@@ -1,16 +1,18 @@
-"""What starts the guard at boot: systemd, or else cron."""
+"""What starts the guard at boot: Docker if it is a service; else systemd, or else cron."""
 
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, TypeAlias
 
-from haop.errors import Refused
+from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import cron, process, systemd
 from haop.project import CONFIG, Project
 from haop.system import privileges, state_file
+from haop.system.programs import run
+from haop.system.progress import Progress
 
-Starter: TypeAlias = Literal["systemd", "cron"]
+Starter: TypeAlias = Literal["docker", "systemd", "cron"]
 
 LINGER = "sudo loginctl enable-linger $USER"
 _CRON_ENTRY = "an @reboot line in the crontab"
@@ -26,9 +28,45 @@ class Installed:
 
 def starter(project: Project) -> Starter | None:
     """What starts this project's guard at boot. Starts no program."""
+    return "docker" if project.spec.guard_is_service else _installed(project)
+
+
+def _installed(project: Project) -> Starter | None:
     if systemd.enabled_unit(project):
         return "systemd"
     return "cron" if cron.is_installed(project) else None
+
+
+def obstacle(project: Project) -> tuple[str, str] | None:
+    """Why no guard would start at boot, and what to do; None if one would."""
+    if not (found := starter(project)):
+        service = f"set service = true under [guard] in {CONFIG}, then: haop up"
+        can_be_service = project.spec.deployment.in_containers and not project.placement.no_service
+        return "nothing starts the guard", service if can_be_service else "haop guard install"
+    if found == "docker":
+        return None
+    if found == "cron" and not cron.is_running():
+        return "cron is not running", "enable the service cron or crond"
+    program = cron.program(project) if found == "cron" else systemd.program(project)
+    try:
+        run(
+            (program or "", "-P", "-c", "import haop.cli.guard_process"),
+            environment=process.inherited_environment(),
+            cwd=Path("/"),
+        )
+    except CommandFailed:
+        return f"{found} would start {program}, which cannot run haop", "haop guard uninstall, then haop guard install"
+    return None
+
+
+def retire(project: Project, progress: Progress) -> None:
+    """Remove the unit or the crontab line of a guard that has become a service. One that stays starts no guard."""
+    if _installed(project):
+        with progress.step("remove what started the former guard at boot") as report:
+            try:
+                uninstall(project)
+            except HaopError as error:
+                report(f"{error.message}: {error.hint}")
 
 
 def install(project: Project, *, only_lasting: bool = False) -> Installed:
@@ -92,7 +130,7 @@ def remember_answer(project: Project) -> None:
 
 
 def _answered(project: Project) -> Path:
-    return project.state / "guard" / "offered"
+    return project.records / "guard" / "offered"
 
 
 def _become_owner(project: Project) -> None:

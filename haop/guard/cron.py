@@ -63,7 +63,9 @@ def install(project: Project) -> None:
         if name.isascii() and name.isidentifier() and value.isprintable()
     )
     command = f"exec {shlex.join(process.argv(project))} >>{shlex.quote(str(process.log(project)))} 2>&1\n"
-    private_file.write(_script(project), f"{''.join(exports)}umask 077\ncd /\n{command}")
+    private_file.write(
+        project.records / "guard" / _script(project).name, f"{''.join(exports)}umask 077\ncd /\n{command}"
+    )
     if not any(_is_ours(project, each) for each in lines):
         _write([*lines, wanted])
     state_file.replace(_record(project), bytes(project.root))
@@ -93,11 +95,19 @@ def verify(project: Project) -> None:
             _record(project).unlink()
 
 
+def program(project: Project) -> str | None:
+    """The Python that the script starts."""
+    with suppress(OSError, IndexError, ValueError):
+        return shlex.split(_script(project).read_text(encoding="utf-8").splitlines()[-1])[1]
+    return None
+
+
 def _record(project: Project) -> Path:
-    return project.state / "guard" / "cron"
+    return project.records / "guard" / "cron"
 
 
 def _script(project: Project) -> Path:
+    """By its path in the project, which the crontab has, wherever the records are."""
     return project.state / "guard" / "boot.sh"
 
 

@@ -1,29 +1,54 @@
 """The guard's hooks: `haop up` starts it, `haop down` stops it, `haop status` reports on it."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
-from haop.guard import boot, cron, process
+from haop.errors import HaopError
+from haop.guard import boot, cron, own_container, process, service
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.project import guard_hold
-from haop.system.progress import Progress
+from haop.project.placement import NotPlaced, Placement
+from haop.system.progress import NO_PROGRESS, Progress
 
 
 class GuardFeature(Feature):
+    def place(self, cluster: Cluster, placement: Placement, progress: Progress | None) -> Placement:
+        guard = cluster.project.spec.guard
+        if placement.no_service or not (guard.enabled and guard.service):
+            return placement
+        return replace(placement, no_service=service.obstacle(cluster, progress))
+
+    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        if cluster.project.spec.guard_is_service:
+            service.replace_outdated(cluster, NO_PROGRESS)
+
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """End the pause that `haop down` has set, and start or stop the guard as `haop.toml` says."""
+        """End the pause that `haop down` has set, and start or stop the guard as `haop.toml` says.
+
+        Raises:
+            NotPlaced: the guard does not start as a service.
+        """
         project = cluster.project
         if guard_hold.down_since(project):
             guard_hold.resume(project)
         cron.verify(project)
+        if cluster.deployment.has_service_network:
+            service.remove_unwanted(cluster)
+        if project.spec.guard_is_service:
+            own_container.note_in_effect(project)
         guard = process.running_guard(project)
         is_working = guard is not None and process.works(project, guard)
-        if cluster.guarded == is_working and process.is_current(project, guard):
-            return
-        with progress.step("start the guard" if cluster.guarded else "stop the guard"):
-            (process.ensure if cluster.guarded else process.stop)(project)
+        if cluster.guarded != is_working or not process.is_current(project, guard):
+            with progress.step("start the guard" if cluster.guarded else "stop the guard"):
+                _start_or_stop(cluster)
+        if project.spec.guard_is_service:
+            boot.retire(project, progress)
+
+    def warnings(self, cluster: Cluster) -> Iterator[Finding]:
+        return _not_a_service(cluster)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Findings about automatic failover, if haop.toml enables the guard."""
@@ -33,6 +58,7 @@ class GuardFeature(Feature):
             if not guard_hold.down_since(cluster.project):
                 yield from _paused(cluster)  # that is why the nodes are not started again
             return
+        yield from _not_a_service(cluster)
         if not boot.starter(cluster.project):
             # Without a hint, which would change the exit code of `haop status --strict`.
             yield Finding(
@@ -53,7 +79,9 @@ class GuardFeature(Feature):
                 code="guard-no-runtime",
                 severity=Severity.ERROR,
                 message=f"the guard cannot fence or start nodes, so it cannot fail over: {problem}",
-                hint="restart it with this shell's environment: haop up; "
+                hint=service.LOG_HINT
+                if guard.is_service
+                else "restart it with this shell's environment: haop up; "
                 "under systemd: haop guard uninstall, then haop guard install",
             )
         if process.runs_older_code(guard):
@@ -61,7 +89,7 @@ class GuardFeature(Feature):
                 code="guard-outdated",
                 severity=Severity.INFO,
                 message=f"the guard runs older code than this command (process {guard.pid}, since {guard.since})",
-                hint="restart it: haop up; under systemd: haop guard install",
+                hint="restart it: haop up" + ("" if guard.is_service else "; under systemd: haop guard install"),
             )
         if why := process.stalled(cluster.project, guard):
             yield Finding(
@@ -87,6 +115,24 @@ class GuardFeature(Feature):
 
 
 FEATURE = GuardFeature()
+
+
+def _start_or_stop(cluster: Cluster) -> None:
+    project = cluster.project
+    try:
+        (process.ensure if cluster.guarded else process.stop)(project)
+    except HaopError as error:
+        if not project.spec.guard_is_service:
+            raise
+        raise NotPlaced(error.message, replace(project.placement, no_service=error.message)) from error
+
+
+def _not_a_service(cluster: Cluster) -> Iterator[Finding]:
+    project = cluster.project
+    if cluster.guarded and project.spec.guard.service and (why := project.placement.no_service):
+        # Without a hint, which would change the exit code of `haop status --strict`.
+        message = f"the guard is a process of this machine, not a service: {why}"
+        yield Finding(code="guard-not-a-service", severity=Severity.INFO, message=message)
 
 
 def _paused(cluster: Cluster) -> Iterator[Finding]:

@@ -1,6 +1,7 @@
 """The guard's main loop: apply the probes' observations, decide, and run one action at a time."""
 
 import logging
+import math
 import sys
 import threading
 import time
@@ -12,7 +13,7 @@ from functools import partial
 from haop.cluster import Cluster, trends
 from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError
-from haop.guard import process
+from haop.guard import own_container, process
 from haop.guard.actions import Actions
 from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of
 from haop.guard.observations import (
@@ -33,12 +34,13 @@ from haop.guard.observations import (
 from haop.guard.probes import Probes
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.process import GuardLock
+from haop.guard.stops import Stops
 from haop.logical.feature import keep_until
 from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.project import CONFIG, guard_hold, intent
+from haop.project import CONFIG, applied, guard_hold, intent
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.unreplicated import statistics
@@ -51,12 +53,16 @@ _FENCED_SECONDS = 0.4  # less than a tick: fenced nodes are inspected in every i
 _STATUS_SECONDS = 5.0
 _STATISTICS_SECONDS, _ANALYSE_SECONDS = 30.0, 3600.0
 _CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
+_UNDECIDED_SECONDS = 0.05
+_ACTION_SECONDS = 3600.0  # salvage may replay gigabytes
+_CONFIGURATION_SECONDS = 10.0
 
 
 class Guard:
     """Keeps a cluster with one primary, and its standbys streaming from it.
 
-    It exits only on a signal, if another guard has taken over, or if the project is gone. It survives errors.
+    It exits only on a signal, if another guard has taken over, or if its configuration is gone; as a service also when
+    another one is applied, with which Docker starts it again. It survives errors.
     """
 
     def __init__(self, cluster: Cluster, lock: GuardLock, lateness: Callable[[], float] = lambda: 0.0) -> None:
@@ -74,6 +80,12 @@ class Guard:
         self._status_at = self._checked_at = 0.0
         self._project_seen_at = time.monotonic()
         self._drill: str | None = None  # the drill in progress, if any
+        self._stops = Stops(cluster) if cluster.deployment.in_containers else None
+        self._is_undecided = False
+        self._is_service = own_container.is_service(cluster.project)
+        self._version = applied.version(cluster.project)
+        is_pending = self._is_service and not own_container.is_in_effect(cluster.project)
+        self._configuration_due = 0.0 if is_pending else math.inf
 
     def run(self, until: threading.Event) -> None:
         """Run until the event is set, another guard has taken over, or the project is gone."""
@@ -82,6 +94,8 @@ class Guard:
         self._position = WalPosition.parse(process.last_status(self._cluster.project).get("written"))
         self._probes = Probes(self._cluster, until, self._problems)
         self._probes.start()
+        if self._stops:
+            run_supervised("stop requests", partial(self._stops.watch, until, self._probes.wake), until, self._problems)
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
@@ -101,6 +115,9 @@ class Guard:
 
     def _sample_trends(self, until: threading.Event) -> None:
         """Runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover."""
+        for name in (*self._view.nodes, *self._endpoints.names):
+            with suppress(HaopError, OSError):  # other threads report Docker and the disk
+                self._cluster.runtime.remember(name)
         trends.sample(self._cluster)
         until.wait(scaled(trends.INTERVAL_SECONDS))
 
@@ -118,20 +135,27 @@ class Guard:
 
     def _run_monitoring(self) -> None:
         """Run metrics and notifications in a separate process, so that they cannot delay a failover."""
-        program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(self._cluster.project.root))
+        project = self._cluster.project
+        folder = project.records if project.records != project.state else project.root
+        program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(folder))
         environment = process.inherited_environment()
         for _ in programs.stream(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
 
     def _should_run(self) -> bool:
-        """Whether this guard still holds the lock, and the project still exists; checked each second."""
+        """Whether this guard still holds the lock, and its configuration still exists; checked each second."""
         if (now := time.monotonic()) - self._checked_at < _CHECK_SECONDS:
             return True
         self._checked_at = now
-        if (self._cluster.project.root / CONFIG).exists():
+        if self._is_service:
+            own_container.beat(process.STALLED_SECONDS)
+            if applied.version(self._cluster.project) != self._version:
+                _LOG.info("another configuration was applied: the guard restarts")
+                return False
+        if (self._cluster.project.source / CONFIG).exists():
             self._project_seen_at = now
         elif now - self._project_seen_at > _GONE_SECONDS:  # an editor may replace the file
-            _LOG.info("%s no longer exists: the guard exits", self._cluster.project.root / CONFIG)
+            _LOG.info("%s no longer exists: the guard exits", self._cluster.project.source / CONFIG)
             return False
         try:
             if self._lock.keep():
@@ -144,11 +168,14 @@ class Guard:
 
     def _iterate(self) -> None:
         due = time.monotonic() + TICK_SECONDS
-        self._apply_observations(TICK_SECONDS)
+        self._apply_observations(_UNDECIDED_SECONDS if self._is_undecided else TICK_SECONDS)
         self._apply(Tick(now := time.monotonic(), now - due))
-        self._check_maintenance()
+        # In this order: the stack is paused before its stop counts as decided.
+        self._is_undecided = bool(self._stops and not self._view.busy and self._stops.is_undecided(self._view))
+        is_stopped = bool(self._stops and self._stops.is_stopped())
+        self._check_maintenance(is_stopped=is_stopped)
         # Even during a pause nothing may serve fenced data.
-        if not self._view.busy or guard_hold.paused(self._cluster.project):
+        if not (is_stopped or self._is_undecided) and (not self._view.busy or guard_hold.paused(self._cluster.project)):
             self._step()
         self._write_status()
 
@@ -172,9 +199,10 @@ class Guard:
         if before and (why := self._position.lost_since(before)):
             self._actions.report_lost_wal(before, self._position, why)
 
-    def _check_maintenance(self) -> None:
+    def _check_maintenance(self, *, is_stopped: bool) -> None:
         project, before = self._cluster.project, self._drill
-        self._view = self._view.with_pause(guard_hold.reason(project), time.monotonic())
+        reason = guard_hold.reason(project) or ("the stack is stopped" if is_stopped else None)
+        self._view = self._view.with_pause(reason, time.monotonic())
         self._drill = intent.drill(project)
         if before and self._drill != before:
             self._view = self._view.after_drill()
@@ -185,7 +213,7 @@ class Guard:
             self._inspect_nodes()
             if self._view is not before:
                 self._apply_observations(0.0)  # a busy Docker may have taken seconds: earlier answers would be too old
-                decision = self._decision()
+                decision = None if self._stops and self._stops.is_undecided(self._view) else self._decision()
         if decision:
             node = decision.node if isinstance(decision, Repair | KillIntruder) else None
             self._attempt(decision.what, partial(self._execute, decision), node)
@@ -250,6 +278,10 @@ class Guard:
             node = self._view.nodes[name]
             if primary and node.streamed > since and node.source == primary.name:
                 self._attempt("finish rejoin", partial(self._finish_rejoin, name, now - since))
+        is_denied = any(node.misses and node.misses[-1].kind is NoAnswer.DENIED for node in self._view.nodes.values())
+        if now >= self._configuration_due and (primary or is_denied):
+            self._configuration_due = now + _CONFIGURATION_SECONDS
+            self._attempt("apply", self._bring_into_effect)
         if not primary:
             return
         for name in self._endpoints.due_for_restart(now):
@@ -261,6 +293,11 @@ class Guard:
         if self._actions.sync_check_is_due(state, unconfirmed, now):
             silent = frozenset(node.name for node in self._view.nodes.values() if node.misses)
             self._attempt("sync", partial(self._actions.update_sync_standbys, unconfirmed, silent, now))
+
+    def _bring_into_effect(self) -> None:
+        if not own_container.is_in_effect(self._cluster.project):  # `haop up` may have done it meanwhile
+            own_container.bring_into_effect(self._cluster)
+        self._configuration_due = math.inf
 
     def _restart_endpoint(self, name: str) -> None:
         if why := self._endpoints.exit_reason(name):  # a command may have restarted it meanwhile
@@ -274,8 +311,11 @@ class Guard:
         """Run an action, unless a command is running. An error is reported, not raised."""
         try:
             with guard_hold.guard_may_act(self._cluster.project) as allowed:
-                if not allowed or not self._lock.keep():
+                # The stack may have been stopped since the decision.
+                if not allowed or not self._lock.keep() or (self._stops and self._stops.is_recorded()):
                     return
+                if self._is_service:
+                    own_container.beat(_ACTION_SECONDS)
                 action()
         except Exception as error:  # noqa: BLE001 - see above
             self._actions.report_problem(what, error, node)

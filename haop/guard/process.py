@@ -1,4 +1,4 @@
-"""The guard process: its lock, status file, start and stop. At most one runs per project, in its own session."""
+"""The running guard: its lock, status file, start and stop. At most one runs per cluster."""
 
 import hashlib
 import json
@@ -14,9 +14,12 @@ from pathlib import Path
 from typing import Any
 
 import haop
+from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.guard import own_container, service
+from haop.guard.config import STOP_SECONDS
 from haop.project import CONFIG, ENV, Project, guard_hold, locks
-from haop.system import pids, state_file
+from haop.system import package, pids, state_file
 from haop.system.clock import moment
 from haop.system.priority import Priority
 from haop.system.programs import spawn
@@ -25,7 +28,7 @@ from haop.system.waiting import wait_until
 # The status of an idle guard, written every five seconds; an action may take much longer.
 IDLE = "watches"
 STALLED_SECONDS = 20.0
-_START_SECONDS, _STOP_SECONDS = 30.0, 60.0
+_START_SECONDS = 30.0
 _LOG_LIMIT = 2**20
 _DEFAULT_PRIORITY = Priority()
 _PACKAGE = Path(haop.__file__).parent
@@ -77,6 +80,7 @@ class GuardProcess:
     boot: str = ""  # the boot that `began` is counted from
     began: float = 0.0
     priority: Priority = _DEFAULT_PRIORITY
+    is_service: bool = False
 
 
 class GuardLock:
@@ -91,7 +95,8 @@ class GuardLock:
     def acquire(self) -> bool:
         """Take the lock; False if another process holds it."""
         with ExitStack() as opened:
-            lock = locks.locked(self._project.root, guard_hold.lock_file(self._project), self._record, keep_file=True)
+            path = guard_hold.lock_file(self._project)
+            lock = locks.locked(self._project.records.parent, path, self._record, keep_file=True)
             if (acquired := opened.enter_context(lock)) is None:
                 return False
             self._opened.close()
@@ -127,6 +132,7 @@ def hold_lock(project: Project, priority: Priority = _DEFAULT_PRIORITY) -> Itera
         "version": haop.__version__,
         "package": str(_PACKAGE),
         "modified": _modified(),
+        "service": own_container.is_service(project),
     }
     lock = GuardLock(project, record)
     if not lock.acquire():
@@ -158,6 +164,7 @@ def running_guard(project: Project) -> GuardProcess | None:
         version=str(record.get("version") or ""),
         package=str(record.get("package") or ""),
         modified=int(record.get("modified") or 0),
+        is_service=bool(record.get("service")),
     )
 
 
@@ -235,11 +242,13 @@ def ensure(project: Project) -> GuardProcess | None:
         HaopError: the guard did not start.
     """
     running = running_guard(project)
-    if running and not (project.spec.guard.enabled and is_current(project, running) and works(project, running)):
-        stop(project)
-        running = None
-    if running or not project.spec.guard.enabled:
+    if running and project.spec.guard.enabled and is_current(project, running) and works(project, running):
         return running
+    stop(project)  # also one that has lost its lock
+    if not project.spec.guard.enabled:
+        return None
+    if project.spec.guard_is_service:
+        return service.start(Cluster.of(project), partial(running_guard, project))
     path = log(project)
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     if path.exists() and path.stat().st_size > _LOG_LIMIT:
@@ -262,7 +271,7 @@ def ensure(project: Project) -> GuardProcess | None:
 
 def is_current(project: Project, guard: GuardProcess | None) -> bool:
     """Whether the guard runs with the current haop.toml and .env; True if there is no guard."""
-    return guard is None or guard.runs_with == _digest(project)
+    return guard is None or (guard.is_service, guard.runs_with) == (project.spec.guard_is_service, _digest(project))
 
 
 def stop(project: Project) -> GuardProcess | None:
@@ -274,7 +283,9 @@ def stop(project: Project) -> GuardProcess | None:
         DeadlineExceeded: it is still running.
     """
     running = running_guard(project)
-    targets = {running.pid: running.process} if running else {}
+    if project.spec.guard_is_service or (running and running.is_service):
+        service.stop(Cluster.of(project))
+    targets = {running.pid: running.process} if running and not running.is_service else {}
     for pid in pids.running(argv(project)[1:], project.root):
         targets.setdefault(pid, pids.identity(pid))
     for pid, process in targets.items():
@@ -282,7 +293,7 @@ def stop(project: Project) -> GuardProcess | None:
         pids.send_signal(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
         wait_until(
             partial(pids.has_exited, pid, process),
-            deadline=_STOP_SECONDS,
+            deadline=STOP_SECONDS,
             pause=0.02,
             waiting_for=f"the guard (process {pid}) to end",
             hint=f"see {log(project)}; last resort: kill -9 {pid}",
@@ -301,9 +312,14 @@ def argv(project: Project) -> tuple[str, ...]:
     return (sys.executable, "-P", "-m", "haop.cli.guard_process", str(project.root))
 
 
+def log_hint(project: Project) -> str:
+    """Where the guard's log is."""
+    return service.LOG_HINT if project.spec.guard_is_service else str(log(project))
+
+
 def log(project: Project) -> Path:
     """The log file of a guard in the background."""
-    return project.state / "guard" / "log"
+    return project.records / "guard" / "log"
 
 
 def inherited_environment() -> dict[str, str]:
@@ -316,15 +332,15 @@ def inherited_environment() -> dict[str, str]:
 
 
 def _status_file(project: Project) -> Path:
-    return project.state / "guard" / "state.json"
+    return project.records / "guard" / "state.json"
 
 
 def _digest(project: Project) -> str:
-    programs = inherited_environment().get("HAOP_PG_BINDIR", "")
-    parts = [
-        repr((_code_fingerprint(), programs)).encode(),
-        *((project.root / name).read_bytes() for name in (CONFIG, ENV)),
-    ]
+    if project.spec.guard_is_service:  # its copy of the code has other times
+        code = package.digest()
+    else:
+        code = repr((_code_fingerprint(), inherited_environment().get("HAOP_PG_BINDIR", "")))
+    parts = [code.encode(), *((project.source / name).read_bytes() for name in (CONFIG, ENV))]
     return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
 

@@ -7,6 +7,7 @@ replace the guard of the unit. After a change of haop.toml `haop up` does replac
 import os
 import pwd
 import re
+import shlex
 import shutil
 import sys
 from contextlib import nullcontext, suppress
@@ -79,6 +80,21 @@ def enabled_unit(project: Project) -> Path | None:
             if _is_written_for(project, link):
                 return folder.expanduser() / _name(project)
     return None
+
+
+def program(project: Project) -> str | None:
+    """The Python that the enabled unit starts."""
+    unit = enabled_unit(project)
+    found = re.search(r'(?m)^ExecStart=("(?:[^"\\]|\\.)*"|\S+)', unit.read_text(encoding="utf-8")) if unit else None
+    return shlex.split(found[1])[0].replace("%%", "%").replace("$$", "$") if found else None
+
+
+def is_disabled(unit: str) -> bool:
+    """Whether systemd has this system unit, and does not start it at boot."""
+    if is_running():
+        with suppress(CommandFailed):
+            return run(("systemctl", "show", "--property=UnitFileState", "--value", unit)).stdout.strip() == "disabled"
+    return False
 
 
 def outlive_logout() -> bool:

@@ -430,6 +430,8 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
 
 def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterator[Finding]:
     for name, service in sidecars.items():
+        if spec.sidecars[name].is_guard:  # it has findings of its own
+            continue
         if service.state is not State.RUNNING:
             state = State.STOPPED if service.state is State.ABSENT else service.state
             message = f"{name} is {state}" + (f": {service.remark}" if service.remark else "")

@@ -60,8 +60,14 @@ class Service:
     listens_on: int  # inside the container
     aliases: tuple[str, ...] = ()  # more names on the applications' network
     is_guest: bool = False  # another Compose project creates and removes its container
+    on_host_network: bool = False  # on Compose: in its machine's network, and in none of the stack's
+    # It has Docker's socket, the machine's processes, the nodes' volumes and the cluster's home.
+    supervises: bool = False
+    is_internal: bool = False  # haop adds and removes it by itself: it is never an orphan
     volume: Volume | None = None
-    folders: Mapping[str, str] = field(default_factory=dict)  # folders of the stack to their mount points; read-only
+    # To their mount points; read-only. Over hosts they are paths of its host, on Compose folders among the records.
+    folders: Mapping[str, str] = field(default_factory=dict)
+    init_scripts: str | None = None  # a folder, relative to the stack, whose scripts run in a new cluster
     devices: Mapping[str, str] = field(default_factory=dict)  # of its host, to their paths in the container
     user: str | None = None
     reloads: bool = False  # it notices changed secrets by itself, and needs no restart for them
@@ -71,6 +77,10 @@ class Service:
     health: HealthCheck | None = None
     stop_signal: str | None = None
     stop_grace: str | None = None  # the time until it is killed
+
+    @property
+    def has_secrets(self) -> bool:
+        return bool(self.secrets) or self.runs_haop
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

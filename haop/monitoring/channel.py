@@ -1,18 +1,16 @@
 """The running notifier as commands see it: `haop notify test` and `haop drill alert` send through it."""
 
-import json
 import platform
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any
 
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.guard import process
 from haop.model.service import State
-from haop.monitoring import delivery, messages
-from haop.monitoring.config import STATE_FILE, service_name
+from haop.monitoring import delivery, messages, stored
+from haop.monitoring.config import addresses_digest, service_name
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import DRILL_ACTION
 from haop.project import Event, actor, audit
@@ -56,7 +54,7 @@ def obstacle(cluster: Cluster) -> str | None:
         return None
     if cluster.runtime.state(name).state is not State.RUNNING:
         return f"the service {name} is not running"
-    service, wanted = cluster.services()[name], delivery.digest(delivery.addresses(cluster.secrets.values))
+    service, wanted = cluster.services()[name], addresses_digest(delivery.addresses(cluster.secrets.values))
     with suppress(HaopError):  # that of an older release has no such command
         if cluster.runtime.run_script(service, "addresses").strip() == wanted:
             return None
@@ -65,22 +63,13 @@ def obstacle(cluster: Cluster) -> str | None:
 
 def deliveries(cluster: Cluster) -> dict[str, Delivery]:
     """The latest messages by their ids."""
-    found = _state(cluster).get("deliveries", {})
+    found = stored.state(cluster).get("deliveries", {})
     return {key: Delivery(**each) for key, each in found.items() if None not in each["receivers"].values()}
 
 
 def firing(cluster: Cluster) -> set[str]:
     """The alerts that were sent and are not resolved."""
-    return {problem["alert"] for problem in _state(cluster).get("tracker", {}).get("problems", ())}
-
-
-def _state(cluster: Cluster) -> Any:
-    """What the notifier has stored; empty if that cannot be read."""
-    with suppress(HaopError, OSError, ValueError):
-        if name := service_name(cluster.project.spec):
-            return json.loads(cluster.runtime.run_script(cluster.services()[name], "state"))
-        return json.loads((cluster.project.state / "guard" / STATE_FILE).read_text(encoding="utf-8"))
-    return {}
+    return {problem["alert"] for problem in stored.state(cluster).get("tracker", {}).get("problems", ())}
 
 
 def send_test(cluster: Cluster) -> Mapping[str, bool]:
@@ -100,7 +89,7 @@ def send_test(cluster: Cluster) -> Mapping[str, bool]:
         )
     except DeadlineExceeded as error:
         name = service_name(cluster.project.spec)
-        hint = f"see why: haop logs --node {name}" if name else f"see why in {process.log(cluster.project)}"
+        hint = f"see why: haop logs --node {name}" if name else f"see why in {process.log_hint(cluster.project)}"
         raise DeadlineExceeded(f"the notifier has not sent the test within {_TEST_SECONDS:.0f} s", hint=hint) from error
     return sent.receivers
 

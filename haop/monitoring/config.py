@@ -1,28 +1,27 @@
-"""`[monitoring]`, and `[notify]` over several hosts: the container that runs `haop.monitoring.container`."""
+"""`[monitoring]`, and `[notify]` unless a guard on the host does its work: the container of `container.py`."""
 
+import hashlib
 import json
-import os
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
+from haop.guard.config import image, time_scale
 from haop.model.authentication import EXPORTER, derived_password
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec
 from haop.model.config.table import Table
 from haop.model.service import Service, Volume
-from haop.system.clock import TIME_SCALE
-from haop.system.files import built, shipped
 
 PORT = 9090
 # Offsets from Prometheus' port, on the loopback interface: haop's metrics, and the first postgres_exporter.
 METRICS_OFFSET, EXPORTER_OFFSET = 3, 4
-SOCKET = "metrics/socket"  # where the guard answers, in `.haop`
+SOCKET = "metrics/socket"  # where the guard answers, among the records
 STATE_FILE = "notifier.json"
-PROGRAM = "exec:///"  # an address that is a program
 INSTALL_APPRISE = "pipx inject haop apprise (without pipx: pip install apprise)"
-_USER = "9090"  # that of compose/monitoring/Dockerfile
+USER = "9090"  # that of compose/monitoring/Dockerfile
 # What `haop status` needs of `.env` and `.haop/tls`. The container gets no other password, nor the authority's key.
 _KEYS = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER", "POSTGRES_PASSWORD", "DATABASE_PASSWORD")
 CLIENT_FILES = ("ca.crt", "haop.crt", "haop.key")
@@ -30,10 +29,11 @@ CLIENT_FILES = ("ca.crt", "haop.crt", "haop.key")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Notify(Sidecar):
-    """The table `[notify]` over several hosts. On one machine the guard does its work."""
+    """The table `[notify]`. On one machine it is a service only if the guard is one."""
 
     name: ClassVar[str] = "notify"
-    runtimes: ClassVar[tuple[str, ...]] = ("hosts",)
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
+    needs_guard_service: ClassVar[bool] = True
     may_have_own_host: ClassVar[bool] = True
     serves_clients: ClassVar[bool] = False
     scrapes: ClassVar[bool] = True
@@ -55,30 +55,28 @@ class Notify(Sidecar):
         return made
 
     def service(self, context: SidecarContext) -> Service:
-        folder = shipped("compose") / "monitoring"
-        files = {f"monitoring/{name}": folder / name for name in ("Dockerfile", "requirements.txt")}
         nodes = (f"{name}={place}" for name, place in zip(context.nodes, context.endpoints, strict=True))
-        port = PORT if context.own_network else self.port
+        is_beside_guard = context.own_network and not self.port  # in its image, and in the machine's network
+        port = PORT if context.own_network and self.port else self.port
         return Service(
             name=self.name,
-            image=built("haop-monitoring", *files.values()),
-            build="./monitoring",
+            **image(with_prometheus=not is_beside_guard),
             script="monitoring.sh",
             port=self.port,
             listens_on=PORT,
-            user=_USER,
-            files=files,
-            folders={"../.haop/metrics": "/guard"} if context.own_network else {},
+            user=USER,
+            on_host_network=is_beside_guard,
+            is_internal=is_beside_guard,
+            folders={str(PurePosixPath(SOCKET).parent): "/guard"} if context.own_network else {},
             environment={
                 "HAOP_CLUSTER": context.cluster,
                 "HAOP_LISTEN": "0.0.0.0" if context.own_network else "127.0.0.1",  # noqa: S104 - in its container
                 "HAOP_PORT": str(port),
                 "HAOP_NODES": " ".join(nodes) if self.exporter else "",
-                **({TIME_SCALE: os.environ[TIME_SCALE]} if TIME_SCALE in os.environ else {}),
+                **time_scale(),
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in self._private_files(context).items()},
             volume=Volume(target="/data"),
-            runs_haop=True,
             reaps=True,
         )
 
@@ -102,7 +100,7 @@ class Monitoring(Notify):
     """The table `[monitoring]`: the same notifications from a container, and a Prometheus."""
 
     name: ClassVar[str] = "monitoring"
-    runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
+    needs_guard_service: ClassVar[bool] = False
 
     port: int = PORT
 
@@ -129,3 +127,8 @@ SIDECARS = (Monitoring, Notify)
 def service_name(spec: ClusterSpec) -> str | None:
     """The container that sends the notifications; None if there is none."""
     return next((name for name, sidecar in spec.sidecars.items() if isinstance(sidecar, Notify)), None)
+
+
+def addresses_digest(urls: Iterable[str]) -> str:
+    """To compare two lists of addresses without showing them."""
+    return hashlib.sha256(" ".join(dict.fromkeys(urls)).encode()).hexdigest()

@@ -11,7 +11,7 @@ import os
 import socket
 import sys
 import threading
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -20,7 +20,7 @@ from typing import Protocol
 
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.monitoring import alerts, delivery, server
-from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE
+from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE, addresses_digest
 from haop.monitoring.notifier import Notifier, start_supervised
 from haop.monitoring.observation import Observation
 from haop.system import programs
@@ -50,9 +50,12 @@ class _GuardConnection(http.client.HTTPConnection):
 class _Guard:
     """The guard's monitoring process."""
 
+    def __init__(self, can_alert: Callable[[], bool]) -> None:
+        self._can_alert = can_alert  # the guard sends the heartbeat
+
     def observation(self) -> Observation:
         try:
-            return Observation.from_json(self.page(server.OBSERVATION))
+            return Observation.from_json(self.page(server.OBSERVATION if self._can_alert() else server.MUTE))
         except ValueError as error:
             raise ConnectionFailed("the guard runs another version of haop") from error
 
@@ -75,17 +78,17 @@ def main() -> None:
     form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"  # what `haop logs` reads
     logging.basicConfig(stream=sys.stdout, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     _STATE.mkdir(mode=0o700, exist_ok=True)
-    source, urls = _source(), _secret("addresses").split()
-    (_TEMPORARY / "addresses").write_text(delivery.digest(urls), encoding="utf-8")
-    start_supervised(partial(delivery.send_heartbeats, _secret("heartbeat")))
+    urls, since = _secret("addresses").split(), SYSTEM_CLOCK.now() - _STARTING
+    notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since)
+    source = _source(notifier.can_alert)
+    (_TEMPORARY / "addresses").write_text(addresses_digest(urls), encoding="utf-8")
+    start_supervised(partial(delivery.send_heartbeats, _secret("heartbeat"), notifier.can_alert))
     if port := int(os.environ["HAOP_PORT"]):
         nodes = dict(node.split("=") for node in os.environ["HAOP_NODES"].split())
         start_supervised(partial(server.serve_port, port + METRICS_OFFSET, source.page))
         start_supervised(partial(_run_prometheus, port, nodes))
         for index, address in enumerate(nodes.values()):
             start_supervised(partial(_run_exporter, port + EXPORTER_OFFSET + index, address))
-    since = SYSTEM_CLOCK.now() - _STARTING
-    notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since)
     _await_start(source)
     notifier.run(source.observation, threading.Event())
 
@@ -102,9 +105,9 @@ def _await_start(source: _Source) -> None:
         wait_until(has_started, deadline=_STARTING.total_seconds(), pause=1, waiting_for="the cluster to start")
 
 
-def _source() -> _Source:
+def _source(can_alert: Callable[[], bool]) -> _Source:
     if _SOCKET.parent.is_dir():
-        return _Guard()
+        return _Guard(can_alert)
     from haop.monitoring import hosts  # noqa: PLC0415 - loads Docker's and Patroni's clients
 
     return server.Pages(hosts.sampler(_SECRETS, _STATE))

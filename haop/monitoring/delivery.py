@@ -2,16 +2,17 @@
 
 import hashlib
 import logging
+import shutil
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 import requests
 
 from haop.errors import BadConfiguration, CommandFailed
-from haop.model.config.sections import EXAMPLES, NOTIFY_URLS
-from haop.monitoring.config import INSTALL_APPRISE, PROGRAM
+from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
+from haop.monitoring.config import INSTALL_APPRISE
 from haop.monitoring.messages import Message
 from haop.system import programs
 from haop.system.clock import scaled
@@ -31,6 +32,14 @@ class Recipient:
     url: str = field(repr=False)
     part: tuple[str, int] | None = None  # the plugin's list of recipients, and the index of this one
     is_group: bool = False  # several recipients that cannot be separated: a failure may be a partial success
+    is_readable: bool = True
+
+    @property
+    def problem(self) -> str | None:
+        """Why nothing can be sent to it, as far as that is known without an attempt."""
+        if self.url.startswith(PROGRAM) and not shutil.which(self.url.partition("://")[2]):
+            return f"{self.name} is no program that can be run there"
+        return None if self.is_readable else self.name
 
     @property
     def key(self) -> str:
@@ -70,11 +79,6 @@ def addresses(values: Mapping[str, str]) -> Sequence[str]:
     return urls
 
 
-def digest(urls: Sequence[str]) -> str:
-    """To compare two lists of addresses without showing them."""
-    return hashlib.sha256(" ".join(urls).encode()).hexdigest()
-
-
 def recipients(urls: Sequence[str]) -> list[Recipient]:
     """The recipients of all addresses.
 
@@ -89,7 +93,7 @@ def _recipients(number: int, url: str) -> list[Recipient]:
     if url.startswith(PROGRAM):
         return [Recipient(name=f"{scheme} (address {number})", url=url)]
     if not (service := _service(url)):
-        return [Recipient(name=f"address {number}, which Apprise cannot read", url=url)]
+        return [Recipient(name=f"address {number}, which Apprise cannot read", url=url, is_readable=False)]
     for name in _LISTS:
         found = getattr(service, name, None)
         if isinstance(found, list) and len(found) == len(service) > 1:
@@ -118,9 +122,12 @@ def _apprise() -> Any:
     return apprise
 
 
-def send_heartbeats(url: str | None) -> None:
-    """Request the URL once a minute, until the process ends: an outside service notices when the requests stop."""
+def send_heartbeats(url: str | None, can_alert: Callable[[], bool]) -> None:
+    """Request the URL once a minute while an alert could be sent: an outside service notices when the requests stop."""
     while url:
+        if not can_alert():
+            time.sleep(1)
+            continue
         try:
             requests.get(url, timeout=_SECONDS).raise_for_status()
         except (requests.RequestException, ValueError) as error:  # its text may contain the URL, a secret

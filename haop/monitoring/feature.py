@@ -1,20 +1,25 @@
 """Monitoring's hooks for `haop up` and `haop status`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from importlib.util import find_spec
+from typing import Any
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
-from haop.errors import ConnectionFailed
+from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import EXPORTER, derived_password
-from haop.model.config.sections import EXAMPLES, NOTIFY_URLS
+from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
-from haop.monitoring.config import INSTALL_APPRISE, PROGRAM, STATE_FILE, Monitoring, Notify, service_name
+from haop.monitoring import stored
+from haop.monitoring.config import INSTALL_APPRISE, STATE_FILE, Monitoring, Notify, service_name
 from haop.postgres import roles
 from haop.postgres.connection import connected, query
 from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+_START_SECONDS = 20.0
 
 
 class MonitoringFeature(Feature):
@@ -43,19 +48,49 @@ class MonitoringFeature(Feature):
 
     def after_deletion(self, cluster: Cluster) -> None:
         """The open problems were those of the deleted data."""
-        (cluster.project.state / "guard" / STATE_FILE).unlink(missing_ok=True)
+        (cluster.project.records / "guard" / STATE_FILE).unlink(missing_ok=True)
+
+    def warnings(self, cluster: Cluster) -> Iterator[Finding]:
+        """Wait until a notifier that has just been started has read its addresses."""
+        spec = cluster.project.spec
+        if (spec.notify or service_name(spec)) and not _obstacle(cluster):
+            with suppress(DeadlineExceeded):  # then a finding says that it does not run
+                state = wait_until(
+                    lambda: stored.current_state(cluster),
+                    deadline=_START_SECONDS,
+                    pause=0.2,
+                    waiting_for="the notifier",
+                )
+                yield from _unreachable(state)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Whether the notifications that haop.toml asks for can be sent."""
-        spec, urls = cluster.project.spec, cluster.secrets.values.get(NOTIFY_URLS, "").split()
-        needs_apprise = spec.notify and not service_name(spec) and not all(url.startswith(PROGRAM) for url in urls)
-        if (spec.notify or service_name(spec)) and not urls:
-            message, hint = f"no notification address: set {NOTIFY_URLS} in .env", EXAMPLES
-        elif needs_apprise and not find_spec("apprise"):
-            message, hint = "no notification is sent: Apprise is not installed", INSTALL_APPRISE
-        else:
-            return
-        yield Finding(code="nobody-told", severity=Severity.INFO, message=message, hint=hint)
+        spec = cluster.project.spec
+        if obstacle := _obstacle(cluster):
+            yield Finding(code="nobody-told", severity=Severity.INFO, message=obstacle[0], hint=obstacle[1])
+        elif spec.notify or service_name(spec):
+            yield from _unreachable(stored.current_state(cluster))
 
 
 FEATURE = MonitoringFeature()
+
+
+def _obstacle(cluster: Cluster) -> tuple[str, str] | None:
+    spec, urls = cluster.project.spec, cluster.secrets.values.get(NOTIFY_URLS, "").split()
+    needs_apprise = spec.notify and not service_name(spec) and not all(url.startswith(PROGRAM) for url in urls)
+    if (spec.notify or service_name(spec)) and not urls:
+        return f"no notification address: set {NOTIFY_URLS} in .env", EXAMPLES
+    if needs_apprise and not find_spec("apprise"):
+        return "no notification is sent: Apprise is not installed", INSTALL_APPRISE
+    return None
+
+
+def _unreachable(state: Mapping[str, Any]) -> Iterator[Finding]:
+    if problems := state.get("problems"):
+        whom = "not everybody gets a notification" if state["can_alert"] else "no notification is sent"
+        yield Finding(
+            code="nobody-told",
+            severity=Severity.INFO,
+            message=f"{whom}: {NOTIFY_URLS}: {'; '.join(problems)}",
+            hint=f"correct it in .env, then: haop up; haop notify test; {EXAMPLES}",
+        )

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import HaopError
+from haop.monitoring.config import addresses_digest
 from haop.monitoring.delivery import Recipient
 from haop.monitoring.messages import Message
 from haop.monitoring.observation import Observation
@@ -44,11 +45,23 @@ class Notifier:
         self._deliveries: dict[str, dict[str, Any]] = {}  # by the id of the message
         self._lock = threading.Lock()
         self._stored = ""
+        self._failing: set[str] = set()  # the recipients that did not accept the last message
         with suppress(OSError, ValueError, KeyError, TypeError):  # there is none yet, or it is damaged
             stored = json.loads(file.read_text(encoding="utf-8"))
             self._tracker.restore(stored["tracker"], SYSTEM_CLOCK.now())
             for key in self._queues.keys() & stored["queues"]:
                 self._queues[key].extend(Message(**each) for each in stored["queues"][key])
+        self._store()
+
+    def problems(self) -> list[str]:
+        """A phrase for each recipient that an alert would not reach."""
+        failing = {each.key: f"{each.name} did not accept the last message" for each in self._recipients}
+        found = (each.problem or (each.key in self._failing and failing[each.key]) for each in self._recipients)
+        return [problem for problem in found if problem]
+
+    def can_alert(self) -> bool:
+        """Whether an alert would reach anybody."""
+        return len(self.problems()) < len(self._recipients)
 
     def run(self, observe: Callable[[], Observation], until: threading.Event) -> None:
         """Observe and send until the event is set. Whatever `observe` raises is an alert."""
@@ -96,6 +109,8 @@ class Notifier:
             if failures == 1:
                 _LOG.warning("%s did not accept a message; haop keeps trying", recipient.name)
             with self._lock:
+                # Some of a group may have got it.
+                (self._failing.discard if accepted or recipient.is_group else self._failing.add)(recipient.key)
                 for message in waiting[:1] if accepted else waiting:
                     if delivery := self._deliveries.get(message.id):
                         delivery["receivers"][recipient.name] = accepted
@@ -109,7 +124,9 @@ class Notifier:
 
     def _store(self) -> None:
         queues = {key: [asdict(message) for message in queue] for key, queue in self._queues.items()}
-        text = json.dumps({"tracker": self._tracker.document(), "queues": queues, "deliveries": self._deliveries})
+        state = {"tracker": self._tracker.document(), "queues": queues, "deliveries": self._deliveries}
+        addresses = addresses_digest(each.url for each in self._recipients)
+        text = json.dumps({**state, "addresses": addresses, "problems": self.problems(), "can_alert": self.can_alert()})
         if text != self._stored:
             with suppress(OSError):
                 state_file.replace(self._file, text, mode=0o600)

@@ -1,7 +1,9 @@
 """Serves the metrics to Prometheus, and the observations to the monitoring container; on this machine only."""
 
+import math
 import socket
 import socketserver
+import time
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
@@ -18,6 +20,7 @@ from haop.monitoring.snapshot import Sampler
 from haop.system import files
 
 OBSERVATION = "/observation"
+MUTE = f"{OBSERVATION}?mute"  # the same, for a notifier that cannot send an alert
 
 
 class Pages:
@@ -27,13 +30,18 @@ class Pages:
         self._sampler = sampler
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
+        self.notifier_seen_at = -math.inf  # when a notifier that can send alerts has last asked
 
     def observation(self) -> Observation:
         return self._sampler.snapshot().observation
 
     def page(self, path: str) -> bytes:
         """The observation as JSON; at any other path the metrics, in Prometheus' text format."""
-        return self.observation().to_json().encode() if path == OBSERVATION else generate_latest(self._registry)
+        if path not in {OBSERVATION, MUTE}:
+            return generate_latest(self._registry)
+        if path == OBSERVATION:
+            self.notifier_seen_at = time.monotonic()
+        return self.observation().to_json().encode()
 
     def collect(self) -> Iterator[Metric]:
         """Called by the registry."""

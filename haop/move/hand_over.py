@@ -154,7 +154,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         with progress.step("checkpoint; the new cluster catches up"):
             new_engine.await_final_record(_checkpoint(old, primary))
         stop_features(old)
-        guard_hold.pause(old.project, None, guard_hold.DOWN)
+        guard_hold.pause(old.project, None, guard_hold.REPLACING)
         intent.begin(old.project, "move", primary)
         try:
             last = old_engine.retire(progress)

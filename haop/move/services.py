@@ -9,10 +9,10 @@ from haop.cluster import Cluster
 from haop.docker import compose, helpers
 from haop.errors import CommandFailed, HaopError, HostUnreachable
 from haop.model.config.hosts import PROXY, HostSpec
-from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
+from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Kind, Service, State
-from haop.monitoring.config import PROGRAM, service_name
+from haop.monitoring.config import service_name
 from haop.pooler.config import poolers
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime

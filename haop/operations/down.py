@@ -30,7 +30,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
             _check_adopted(cluster)
     else:
         external_files.require_own_data(spec, cluster.engine.observe(), nodes)
-    sidecars = list(spec.sidecars)[::-1]
+    sidecars = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard][::-1]
     running = {name for name in (*sidecars, *nodes) if runtime.state(name).state in {State.RUNNING, State.PAUSED}}
     on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}
     by_role = sorted(on_disk, key=lambda name: on_disk[name] is not Role.PRIMARY)
@@ -38,7 +38,8 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
         # The engine prevents the promotion only of nodes in haop.toml, so orphans stop before the primary.
         by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
     order = [*(name for name in sidecars if name in running), *by_role]
-    if stop_features(cluster) or order:
+    pause = guard_hold.paused(cluster.project)
+    if (stop_features(cluster) or order) and not (pause and pause.why == guard_hold.REPLACING):
         guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot
     if not order and not volumes:
         runtime.down(volumes=False, report=report)

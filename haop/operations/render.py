@@ -14,7 +14,8 @@ from pathlib import Path, PurePosixPath
 
 from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.project import Project, actor
+from haop.operations import placement
+from haop.project import Project, actor, applied, rendering
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -56,7 +57,8 @@ def compare(project: Project, files: Mapping[str, str]) -> Rendering:
 def edited(project: Project, changes: Rendering) -> tuple[str, ...]:
     """The files among these that were edited since haop wrote them."""
     manifest, texts = _manifest(project), {name: _read(project.stack / name) for name in changes.diffs}
-    return tuple(name for name, text in texts.items() if text is not None and manifest.get(name) != _digest(text))
+    others = {name: text for name, text in texts.items() if text is not None and manifest.get(name) != _digest(text)}
+    return tuple(name for name, text in others.items() if not rendering.is_unedited(text))
 
 
 def check(project: Project, files: Mapping[str, str]) -> Rendering:
@@ -80,7 +82,10 @@ def refresh(cluster: Cluster) -> Rendering:
     Raises:
         Refused: a file was edited by hand.
     """
+    cluster = placement.for_render(cluster)
     changes = write(cluster.project, cluster.stack())
+    if cluster.deployment.has_service_network:
+        applied.stage(cluster.project)
     if cluster.deployment.in_containers:
         cluster.runtime.provide(cluster.services())
     return changes

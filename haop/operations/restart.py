@@ -28,7 +28,7 @@ def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
     runtime, services = cluster.runtime, cluster.services()
     sidecars = {name: runtime.state(name).state for name, each in services.items() if each.kind is Kind.SIDECAR}
     # One that is new, or has a new host, is left to `haop up`: nothing here would start it.
-    present = {name: each for name, each in services.items() if sidecars.get(name) is not State.ABSENT}
+    present = {n: each for n, each in services.items() if sidecars.get(n) is not State.ABSENT and not each.supervises}
     try:
         return runtime.create(present, progress.step)
     finally:

@@ -111,4 +111,4 @@ def _bytes(folder: Path) -> int:
 
 
 def _root(project: Project) -> Path:
-    return project.state / SALVAGE
+    return project.records / SALVAGE

@@ -13,10 +13,11 @@ from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
-from haop.operations import declared, render, sizing, status, switchover
+from haop.operations import declared, placement, render, sizing, status, switchover
 from haop.operations import restart as restarts
-from haop.project import intent
+from haop.project import applied, intent, load
 from haop.project.audit import audited
+from haop.project.placement import NotPlaced
 from haop.system.progress import Progress
 
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.
@@ -56,6 +57,18 @@ def up(
     """
     if declarations:
         declared.check(cluster)
+    attempt = partial(
+        _up, progress=progress, consent=consent, prune=prune, accept_loss=accept_loss, declarations=declarations
+    )
+    try:
+        return attempt(placement.for_up(cluster, progress))
+    except NotPlaced as error:
+        return attempt(placement.adopt(Cluster.of(load(cluster.project.root)), error.instead))
+
+
+def _up(
+    cluster: Cluster, *, progress: Progress, consent: Consent, prune: bool, accept_loss: bool, declarations: bool
+) -> status.Assessment:
     engine = cluster.engine
     rearrangement = engine.plan_host_changes()
     moves = rearrangement.plan if rearrangement else ()
@@ -77,6 +90,8 @@ def up(
     if rearrangement:
         rearrangement.run(progress, ignore_event)
     render.write(cluster.project, cluster.stack())
+    if cluster.deployment.has_guard:
+        applied.stage(cluster.project)
     outdated = cluster.runtime.create(services, progress.step)
     for feature in features():
         feature.before_start(cluster, orphan_names)
@@ -101,7 +116,7 @@ def up(
         # These leave the health, and with it the exit code, as it is.
         warnings = orphans.findings(() if prune else orphan_names) + sizing.findings(cluster.project.spec)
         warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
-        return replace(assessment, findings=(*assessment.findings, *warnings))
+        return replace(assessment, findings=tuple(dict.fromkeys((*assessment.findings, *warnings))))
 
 
 def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool) -> str:
@@ -151,6 +166,7 @@ def _restart_outdated(
 ) -> status.Assessment:
     """Restart the outdated services, if `consent` allows it; otherwise add a finding to the assessment."""
     specs = cluster.project.spec.sidecars
+    outdated = [name for name in outdated if not (name in specs and specs[name].is_guard)]  # its feature has done it
     if without_clients := [name for name in outdated if name in specs and not specs[name].serves_clients]:
         restarts.sidecars(cluster, without_clients, progress)
         outdated = [name for name in outdated if name not in without_clients]

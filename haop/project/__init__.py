@@ -1,6 +1,6 @@
-"""The project folder: finds it, reads `haop.toml` and `.env`, writes the audit trail. Writes only below `.haop/`.
+"""The project folder: finds it, reads `haop.toml` and `.env`, writes the audit trail.
 
-Begin here, with `load` and `Project`. The other modules manage the files in `.haop/`, and render those of `stack/`.
+Begin here, with `load` and `Project`. The other modules manage the records and the applied copy, and render `stack/`.
 """
 
 import getpass
@@ -11,7 +11,7 @@ import stat
 import tomllib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field, fields, replace
 from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
@@ -20,14 +20,21 @@ from typing import Any, Self
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
 from haop.model.authentication import derived_password
+from haop.model.config.deployment import COMPOSE
+from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError, nearest
 from haop.model.finding import Finding, Severity
-from haop.project import event_log
+from haop.project import event_log, records
+from haop.project import placement as placements
+from haop.project.placement import Placement
 from haop.system import privileges
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
-SALVAGE = "salvage"  # in STATE: WAL that a rewind or a rebuild discarded
+SALVAGE = "salvage"  # among the records: WAL that a rewind or a rebuild discarded
+CURRENT = ".current"  # see `haop.project.applied`
+_APPLIED_CONFIGURATION = f"{records.APPLIED}/project/{CURRENT}"
+_DEFAULT_PLACEMENT = Placement()
 _GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
@@ -108,11 +115,29 @@ class Project:
 
     root: Path
     spec: ClusterSpec
+    home: Path | None = None  # of a Compose cluster; it exists once the stack has been started
+    placement: Placement = _DEFAULT_PLACEMENT
+    is_applied: bool = False  # the configuration is that of the applied copy, not that of the folder
 
     @property
     def state(self) -> Path:
-        """The folder of haop's state: audit trail, drills, logs, local data."""
+        """The folder of haop's own files in the project: secrets, certificates, local data."""
         return self.root / STATE
+
+    @property
+    def records(self) -> Path:
+        """The folder of what commands share with the guard: locks, the audit trail, drills, the applied copy."""
+        return _records(self.root, self.home)
+
+    @property
+    def applied(self) -> Path:
+        """The applied copy of `haop.toml`, `.env` and the certificates."""
+        return self.records / _APPLIED_CONFIGURATION
+
+    @property
+    def source(self) -> Path:
+        """The folder from which the configuration was read."""
+        return self.applied if self.is_applied else self.root
 
     @property
     def stack(self) -> Path:
@@ -122,7 +147,12 @@ class Project:
     @property
     def tls(self) -> Path:
         """The folder of the cluster's certificate authority, and of the certificates that it has signed."""
-        return self.state / "tls"
+        return self.source / STATE / "tls"
+
+    @property
+    def drills(self) -> Path:
+        """The folder of the drills' reports."""
+        return self.records / "drills"
 
     @property
     def repository(self) -> Path | None:
@@ -131,7 +161,7 @@ class Project:
 
     def last_drill_report(self) -> Path | None:
         """The report of the newest drill that injected a fault; None if there was none."""
-        return max(filter(_drill_time, (self.state / "drills").glob("*.json")), default=None)
+        return max(filter(_drill_time, self.drills.glob("*.json")), default=None)
 
     def last_drill_at(self) -> datetime | None:
         return _drill_time(report) if (report := self.last_drill_report()) else None
@@ -144,13 +174,15 @@ class Project:
         """
         import dotenv  # noqa: PLC0415 - only commands that connect to servers need it
 
-        path = self.root / ENV
+        path = self.source / ENV
         try:
             mode = path.stat().st_mode
         except OSError as error:
             hint = "restore it from your backup: it has the passwords of the running cluster"
             if self.spec.hosts:
                 hint = "read it from a host of the running cluster: haop join"
+            elif self.spec.deployment is COMPOSE or self.applied.is_dir():
+                hint = "read it from the cluster: haop join"
             raise BadConfiguration(f"{path}: cannot be read ({error.strerror})", hint=hint) from error
         if mode & 0o077 and not exposed:
             raise BadConfiguration(
@@ -172,7 +204,7 @@ class Project:
         from dotenv.parser import parse_stream  # noqa: PLC0415 - as in `secrets`
 
         try:
-            with (self.root / ENV).open(encoding="utf-8-sig") as file:
+            with (self.source / ENV).open(encoding="utf-8-sig") as file:
                 lines = {line.key: line for line in parse_stream(file)}
         except (OSError, UnicodeDecodeError):  # `secrets` reports it
             return ()
@@ -215,21 +247,40 @@ class Project:
         for optional in ("phases", "loss"):  # unknown to earlier versions of haop
             if values[optional] is None:
                 del values[optional]
-        event_log.append(self.state, values)
+        event_log.append(self.records, values)
         return event
 
     def events(self, since: datetime | None = None) -> Iterator[Event]:
         """The events of the audit trail, or those since a time; the oldest first."""
-        return _events(event_log.oldest_first(self.state, since))
+        return _events(event_log.oldest_first(self.records, since))
 
     def newest_events(self) -> Iterator[Event]:
         """The events of the audit trail, the newest first; read only as far as needed."""
-        return newest_events(self.root)
+        return _events(event_log.newest_first(self.records))
 
 
 def newest_events(root: Path) -> Iterator[Event]:
     """As `Project.newest_events`, also in a folder whose `haop.toml` cannot be read."""
-    return _events(event_log.newest_first(root / STATE))
+    return _events(event_log.newest_first(records_of(root)))
+
+
+def records_of(root: Path) -> Path:
+    """As `Project.records`, also in a folder whose `haop.toml` cannot be read."""
+    return _records(root, _home(root))
+
+
+def _records(root: Path, home: Path | None) -> Path:
+    return home if home and os.path.isdir(home / records.APPLIED) else root / STATE  # noqa: PTH112 - it never raises
+
+
+def _home(root: Path) -> Path | None:
+    """The home that `.env` names; without that file, the one to which `.haop` has links."""
+    import dotenv  # noqa: PLC0415 - only a Compose cluster needs it
+
+    with suppress(OSError, UnicodeDecodeError):
+        if cluster_id := dotenv.dotenv_values(root / ENV, interpolate=False, encoding="utf-8-sig").get("CLUSTER_ID"):
+            return placements.home_of(cluster_id)
+    return records.linked_home(root / STATE)
 
 
 def _drill_time(report: Path) -> datetime | None:
@@ -256,7 +307,7 @@ def actor() -> str:
 
 
 def find(start: Path) -> Path:
-    """The project folder of `start`: the nearest folder, from there upwards, that has a `haop.toml`.
+    """The project folder of `start`: the nearest folder, from there upwards, that has or had a `haop.toml`.
 
     In the folder of an application whose database was adopted in place, it is the subfolder that the adoption created.
 
@@ -265,14 +316,14 @@ def find(start: Path) -> Path:
     """
     start = start.resolve()
     for folder in (start, *start.parents):
-        if (folder / CONFIG).is_file():
+        if (folder / CONFIG).is_file() or os.path.isdir(folder / STATE / _APPLIED_CONFIGURATION):  # noqa: PTH112
             return folder
     adopted = [
         file.parent for file in start.glob(f"*/{CONFIG}") if (file.parent / STACK / _GUEST_SERVICE_FILE).is_file()
     ]
     if len(adopted) == 1:
         return adopted[0]
-    hint = "change to the project's folder, or create a project: haop init shop"
+    hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
 
 
@@ -288,7 +339,8 @@ def require_own_files(root: Path) -> None:
     for path in _written_paths(root):
         with suppress(FileNotFoundError, PermissionError):
             mode = path.lstat().st_mode
-            if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
+            is_own_link = path.parent == root / STATE and records.is_link_to_home(path)
+            if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode) or is_own_link):
                 raise Refused(
                     f"{path} is a symbolic link or a special file; haop does not write to it",
                     hint="check where it leads, then remove it; to use another disk, mount it there",
@@ -302,6 +354,9 @@ def _written_paths(root: Path) -> Iterator[Path]:
         if Path(top) in {root / STATE / "local", root / STATE / "metrics"}:  # there the guard listens on a socket
             folders.clear()
             continue
+        if Path(top).parent == root / STATE / records.APPLIED:  # its links are replaced, never written through
+            folders.clear()
+            continue
         yield from (Path(top, name) for name in (*folders, *files))
         folders[:] = [name for name in folders if not name.startswith("postgres-")]  # a copy of PostgreSQL's package
 
@@ -313,20 +368,65 @@ def load(start: Path) -> Project:
         BadConfiguration: the file is not TOML, or a key in it is not valid.
         Refused: there is no project, or other users can change its files.
     """
-    root = find(start)
+    root = _trusted(find(start))
+    document = _document(root / CONFIG)
+    home = _home(root) if _spec(root / CONFIG, document).deployment is COMPOSE else None
+    with suppress(OSError):  # a full disk, or a user who may only read: the next command does it
+        records.gather(root / STATE, _records(root, home))
+    placement = placements.read(_records(root, home))
+    return Project(root, _spec(root / CONFIG, document, placement), home, placement)
+
+
+def load_applied(start: Path) -> Project | None:
+    """The project with the configuration that runs; None if none was applied. `start` may be a cluster's home.
+
+    Raises:
+        Refused: there is no project, or other users can change its files.
+    """
+    root = start if start.parent == placements.HOMES else _trusted(find(start))
+    home = root if root.parent == placements.HOMES else _home(root)
+    if not (path := _records(root, home) / _APPLIED_CONFIGURATION / CONFIG).exists():
+        return None
+    placement = placements.read(path.parent)
+    spec = _spec(path, _document(path), placement)
+    return Project(root, spec, home if spec.deployment is COMPOSE else None, placement, is_applied=True)
+
+
+def with_document(project: Project, document: Mapping[str, Any]) -> Project:
+    """The project as it is with another `haop.toml`.
+
+    Raises:
+        SpecError: a key is not valid.
+    """
+    return replace(project, spec=ClusterSpec.from_toml(document, _kinds(project.placement)))
+
+
+def _trusted(root: Path) -> Path:
     rendered = (f"{STACK}/{path.name}" for path in (root / STACK).glob("*"))
     privileges.require_trusted(root, CONFIG, ENV, STATE, STACK, *rendered)
     require_own_files(root)
-    path = root / CONFIG
+    return root
+
+
+def _document(path: Path) -> Mapping[str, Any]:
     try:
-        document = tomllib.loads(path.read_text(encoding="utf-8-sig"))
+        return tomllib.loads(path.read_text(encoding="utf-8-sig"))
     except tomllib.TOMLDecodeError as error:
         hint = 'all values but numbers, true and false need quotes, as in keep = "30 days"'
         is_value = str(error).startswith(("Invalid value", "Expected newline", "Unclosed array"))
         raise BadConfiguration(f"{path} is not valid TOML: {error}", hint=hint if is_value else None) from error
+    except FileNotFoundError as error:
+        raise BadConfiguration(f"{path} is missing", hint="write the applied one again: haop join") from error
     except (OSError, UnicodeDecodeError) as error:
         raise BadConfiguration(f"{path} cannot be read: {error}") from error
+
+
+def _spec(path: Path, document: Mapping[str, Any], placement: Placement = _DEFAULT_PLACEMENT) -> ClusterSpec:
     try:
-        return Project(root, ClusterSpec.from_toml(document, sidecar_kinds()))
+        return ClusterSpec.from_toml(document, _kinds(placement))
     except SpecError as error:
         raise BadConfiguration(f"{path}: {error}", hint=f"the comments in {CONFIG} explain each key") from error
+
+
+def _kinds(placement: Placement) -> list[type[Sidecar]]:
+    return [kind for kind in sidecar_kinds() if not (kind.is_guard and placement.no_service)]

@@ -6,24 +6,23 @@ holds it while it runs; the guard takes it for each action. It is released when 
 
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
-from functools import cache
 from pathlib import Path
 from typing import Any
 
 from haop.errors import DeadlineExceeded
-from haop.project import STATE, Project, actor, locks
+from haop.project import Project, actor, locks
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK, Moment, moment
 from haop.system.waiting import wait_until
 
-DOWN = "haop down"
+# The reasons of the pauses that `haop up` ends. The guard ends the first two once Docker has started the nodes.
+DOWN, STOPPED, REPLACING = "haop down", "docker stop", "haop upgrade or haop move"
 _WAIT_SECONDS = 120.0
 _PROMOTION_SECONDS = 10.0  # a drill that is itself stopped must not prevent a failover
 _GUARD = "guard"
-_held: dict[Path, ExitStack] = {}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +53,7 @@ def prepare(project: Project) -> None:
     Raises:
         OSError: it cannot be created.
     """
-    path = _acting_file(project)
+    path = ACTING.path(project)
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     path.touch(mode=0o644)
 
@@ -62,12 +61,11 @@ def prepare(project: Project) -> None:
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
     """For the guard: whether it may act now. While the context is open no command moves the primary."""
-    with locks.locked(project.root, _acting_file(project), {"command": _GUARD}, keep_file=True) as acquired:
+    with locks.locked(project.records.parent, ACTING.path(project), {"command": _GUARD}, keep_file=True) as acquired:
         yield acquired is not None
 
 
-@contextmanager
-def hold(project: Project, command: str) -> Iterator[None]:
+def hold(project: Project, command: str) -> AbstractContextManager[None]:
     """For a command: the guard does not act while the context is open. Waits until its current action has ended.
 
     The same process may open it again.
@@ -75,38 +73,20 @@ def hold(project: Project, command: str) -> Iterator[None]:
     Raises:
         DeadlineExceeded: the guard's action did not end.
     """
-    path = _acting_file(project)
-    if path in _held:
-        yield
-        return
-    _held[path] = _acquire(project, command)
-    try:
-        yield
-    finally:
-        if acquired := _held.pop(path, None):  # none after Ctrl-C in `release`
-            acquired.close()
+    return ACTING.held(project, command)
 
 
-@contextmanager
-def release(project: Project, command: str) -> Iterator[None]:
+def release(project: Project, command: str) -> AbstractContextManager[None]:
     """For a command that waits long: the guard may act while the context is open."""
-    path = _acting_file(project)
-    if path not in _held:
-        yield
-        return
-    _held.pop(path).close()
-    try:
-        yield
-    finally:
-        _held[path] = _acquire(project, command)
+    return ACTING.released(project, command)
 
 
-def _acquire(project: Project, command: str) -> ExitStack:
+def _acquire(project: Project, path: Path, command: str) -> ExitStack:
     record = {"command": command, "actor": actor(), "since": SYSTEM_CLOCK.now().isoformat()}
 
     def attempt() -> ExitStack | None:
         with ExitStack() as opened:
-            lock = locks.locked(project.root, _acting_file(project), record, keep_file=True)
+            lock = locks.locked(project.records.parent, path, record, keep_file=True)
             acquired = opened.enter_context(lock)
             return opened.pop_all() if acquired else None
 
@@ -119,10 +99,13 @@ def _acquire(project: Project, command: str) -> ExitStack:
     )
 
 
+ACTING = locks.Reentrant("guard/acting", _acquire)
+
+
 @contextmanager
 def hold_promotion(project: Project) -> Iterator[None]:
     """For the drill that kills the guard: while the context is open, a failover waits after the fence."""
-    with locks.locked(project.root, _promotion_file(project), {}):
+    with locks.locked(project.records.parent, _promotion_file(project), {}):
         yield
 
 
@@ -151,7 +134,7 @@ def will_act(project: Project) -> bool:
 
 def holder(project: Project) -> Mapping[str, Any] | None:
     """The record of the running guard or command that has the right to move the primary; None if there is none."""
-    return locks.holder(_acting_file(project))
+    return locks.holder(ACTING.path(project))
 
 
 def pause(project: Project, seconds: float | None, why: str) -> Pause:
@@ -193,28 +176,23 @@ def paused(project: Project, now: Moment | None = None) -> Pause | None:
 
 
 def down_since(project: Project) -> datetime | None:
-    """The time of the last `haop down`, if no `haop up` in this folder has succeeded since."""
+    """Since when the cluster is stopped on purpose; None if it has been started again."""
     pause = paused(project)
-    return datetime.fromisoformat(pause.at) if pause and pause.why == DOWN else None
+    return datetime.fromisoformat(pause.at) if pause and pause.why in {DOWN, STOPPED, REPLACING} else None
 
 
 def lock_file(project: Project) -> Path:
     """The lock that the guard holds as long as it runs."""
-    return _file(project.root, "lock")
-
-
-def _acting_file(project: Project) -> Path:
-    return _file(project.root, "acting")
+    return _file(project, "lock")
 
 
 def _promotion_file(project: Project) -> Path:
-    return _file(project.root, "promotion-held")
+    return _file(project, "promotion-held")
 
 
 def _pause_file(project: Project) -> Path:
-    return _file(project.root, "pause.json")
+    return _file(project, "pause.json")
 
 
-@cache  # the guard reads the lock and the pause file twice a second
-def _file(root: Path, name: str) -> Path:
-    return root / STATE / "guard" / name
+def _file(project: Project, name: str) -> Path:
+    return project.records / "guard" / name

@@ -56,7 +56,7 @@ def begin(project: Project, action: str, node: str) -> Intent:
 
 def write(project: Project, intent: Intent) -> None:
     """Write the record atomically."""
-    state_file.write(project.state / _RECORD, json.dumps(asdict(intent)))
+    state_file.write(project.records / _RECORD, json.dumps(asdict(intent)))
 
 
 def reserve(project: Project) -> None:
@@ -65,13 +65,13 @@ def reserve(project: Project) -> None:
     Raises:
         OSError: the disk is already full.
     """
-    state_file.reserve(project.state / _RECORD)
+    state_file.reserve(project.records / _RECORD)
 
 
 def read(project: Project) -> Intent | None:
     """The operation that is neither complete nor undone; None if there is none."""
     try:
-        document = json.loads((project.state / _RECORD).read_text(encoding="utf-8"))
+        document = json.loads((project.records / _RECORD).read_text(encoding="utf-8"))
         intent = Intent(**{each.name: document[each.name] for each in fields(Intent) if each.name in document})
         if all(isinstance(value, str) for value in (intent.action, intent.node, intent.at)):
             return intent
@@ -96,4 +96,4 @@ def drill(project: Project) -> str | None:
 
 def clear(project: Project) -> None:
     """Remove the record: the operation is complete or undone."""
-    (project.state / _RECORD).unlink(missing_ok=True)
+    (project.records / _RECORD).unlink(missing_ok=True)

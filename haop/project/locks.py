@@ -1,15 +1,18 @@
 """File locks that are released when their process exits, and the project's lock: one command at a time.
 
 The locks are the kernel's (`flock`), so the file of a killed process locks nothing. The file has a record of its
-holder. `holder` reads that record and checks that the process is alive, without touching the lock.
+holder. `flock` cannot be queried, so on Linux the holder also takes an open file description lock (fcntl(2)), which
+can: a process ID would mean nothing to a guard in a container. Elsewhere, and for earlier releases, the ID counts.
 """
 
 import errno
 import fcntl
 import json
 import os
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+import struct
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, fields
 from datetime import datetime
 from pathlib import Path
@@ -18,12 +21,61 @@ from typing import Any
 from haop.errors import Refused
 from haop.project import Project, actor
 from haop.system import pids
-from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.clock import SYSTEM_CLOCK
 
-_NAME = "lock"
+_FLOCK = struct.Struct("hhqqi4x")  # struct flock of Linux: type, whence, start, length, process
 
-# Locks that this process holds: a demo runs one command after another, a drill uses parts of `up`.
-_held: set[Path] = set()
+
+class Reentrant:
+    """A lock among the records that a process may take again: a demo runs commands, a drill uses parts of `up`."""
+
+    def __init__(self, name: str, take: Callable[[Project, Path, str], AbstractContextManager[object]]) -> None:
+        """`take` gets the project, the lock's file and the command."""
+        self._name = name
+        self._take = take
+        self._held: dict[Path, tuple[str, set[Path], ExitStack]] = {}  # by project: the command, its files, their locks
+
+    def path(self, project: Project) -> Path:
+        return project.records / self._name
+
+    @contextmanager
+    def held(self, project: Project, command: str) -> Iterator[None]:
+        if project.root in self._held:
+            yield
+            return
+        try:
+            self._acquire(project, command)
+            yield
+        finally:
+            self._release(project)
+
+    @contextmanager
+    def released(self, project: Project, command: str) -> Iterator[None]:
+        """Do without the lock while the context is open, if this process holds it."""
+        if project.root not in self._held:
+            yield
+            return
+        self._release(project)
+        try:
+            yield
+        finally:
+            self._acquire(project, command)
+
+    def follow(self, project: Project) -> None:
+        """If this process holds the lock, take it also in the folder to which the records have moved."""
+        if project.root in self._held:
+            command, paths, opened = self._held[project.root]
+            if (path := self.path(project)) not in paths:
+                opened.enter_context(self._take(project, path, command))
+                paths.add(path)
+
+    def _acquire(self, project: Project, command: str) -> None:
+        self._held[project.root] = command, set(), ExitStack()
+        self.follow(project)
+
+    def _release(self, project: Project) -> None:
+        if found := self._held.pop(project.root, None):
+            found[2].close()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,8 +88,7 @@ class Holder:
     since: str  # ISO 8601, UTC
 
 
-@contextmanager
-def held(project: Project, command: str, *, clock: Clock = SYSTEM_CLOCK) -> Iterator[None]:
+def held(project: Project, command: str) -> AbstractContextManager[None]:
     """No other process changes the cluster while the context is open; this process may open it again.
 
     Programs started meanwhile do not inherit the lock.
@@ -45,19 +96,19 @@ def held(project: Project, command: str, *, clock: Clock = SYSTEM_CLOCK) -> Iter
     Raises:
         Refused: another haop command is running on the cluster, or the project's folder is not writable.
     """
-    path = project.state / _NAME
-    if path in _held:
-        yield
-        return
-    record = {"command": command, "actor": actor(), "since": clock.now().isoformat()}
-    with locked(project.root, path, record) as acquired:
+    return COMMAND.held(project, command)
+
+
+@contextmanager
+def _take(project: Project, path: Path, command: str) -> Iterator[None]:
+    record = {"command": command, "actor": actor(), "since": SYSTEM_CLOCK.now().isoformat()}
+    with locked(project.records.parent, path, record) as acquired:
         if not acquired:
-            raise _refusal(_read_holder(path), clock.now())
-        _held.add(path)
-        try:
-            yield
-        finally:
-            _held.discard(path)
+            raise _refusal(_read_holder(path), SYSTEM_CLOCK.now())
+        yield
+
+
+COMMAND = Reentrant("lock", _take)
 
 
 class Held:
@@ -95,7 +146,8 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
         return
     try:
         with suppress(OSError):  # a full disk: the lock itself needs no space
-            _write(descriptor, {"pid": os.getpid(), "process": pids.identity(os.getpid()), **record})
+            own = {"pid": os.getpid(), "process": pids.identity(os.getpid()), "queryable": _announce(descriptor)}
+            _write(descriptor, {**own, **record})
         yield Held(descriptor, path)
     finally:
         with suppress(OSError):
@@ -106,6 +158,7 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
             for folder in created:
                 folder.rmdir()  # a refused command leaves nothing; a folder with files stays
         with suppress(OSError):  # a program that is being started shares the descriptor for a moment
+            _announce(descriptor, fcntl.F_UNLCK)
             fcntl.flock(descriptor, fcntl.LOCK_UN)
         os.close(descriptor)
 
@@ -124,13 +177,31 @@ def read(path: Path) -> Mapping[str, Any] | None:
 def holder(path: Path) -> Mapping[str, Any] | None:
     """The record of the running process that holds the lock; None if there is none, or no record yet."""
     record = read(path)
-    lives = record and isinstance(record.get("pid"), int) and pids.is_running(record["pid"], record.get("process"))
+    if not record or not isinstance(record.get("pid"), int):
+        return None
+    lives = _is_announced(path) if record.get("queryable") else pids.is_running(record["pid"], record.get("process"))
     return record if lives else None
+
+
+def _announce(descriptor: int, kind: int = fcntl.F_WRLCK) -> bool:
+    """Take or release the lock that others can query. False if the system has none, or takes `flock` for one (NFS)."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            return bool(fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _FLOCK.pack(kind, os.SEEK_SET, 0, 0, 0)))
+    return False
+
+
+def _is_announced(path: Path) -> bool:
+    if sys.platform == "linux":
+        with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
+            answer = fcntl.fcntl(file, fcntl.F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
+            return bool(_FLOCK.unpack(answer)[0] != fcntl.F_UNLCK)
+    return False
 
 
 def command(project: Project) -> Mapping[str, Any] | None:
     """The record of the running command that holds the project's lock; None if there is none."""
-    return holder(project.state / _NAME)
+    return holder(COMMAND.path(project))
 
 
 def require_not_running(project: Project, *commands: str) -> None:
@@ -140,7 +211,7 @@ def require_not_running(project: Project, *commands: str) -> None:
         Refused: names the command.
     """
     if (record := command(project)) and record.get("command") in commands and record["pid"] != os.getpid():
-        raise _refusal(_read_holder(project.state / _NAME), SYSTEM_CLOCK.now())
+        raise _refusal(_read_holder(COMMAND.path(project)), SYSTEM_CLOCK.now())
 
 
 def _read_holder(path: Path) -> Holder | None:

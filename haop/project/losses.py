@@ -190,4 +190,4 @@ def _write(project: Project, known: list[Loss]) -> None:
 
 
 def _path(project: Project) -> Path:
-    return project.state / "losses" / "open.json"
+    return project.records / "losses" / "open.json"

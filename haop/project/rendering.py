@@ -1,5 +1,6 @@
 """Renders templates with a specification. Writes no files; an undefined name in a template is an error."""
 
+import hashlib
 import json
 import secrets
 import sys
@@ -18,12 +19,14 @@ from haop.model.service import Endpoint, Kind, Service
 from haop.model.settings import quorum
 from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
-from haop.system import package
+from haop.project import Project
+from haop.project.placement import HOMES
 from haop.system.files import shipped
 
 # Also with the builtin provider, text search and pg_trgm ask LC_CTYPE what a letter is; "C" knows only ASCII.
 _LOCALE = "--locale=C.UTF-8"
 _BUILTIN_PROVIDER = "--locale-provider=builtin --builtin-locale=C.UTF-8"
+_CHECKSUM = "\n# Checksum, by which haop notices an edit: "
 _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 
@@ -76,7 +79,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
 
 
 def compose(
-    spec: ClusterSpec,
+    project: Project,
     services: Mapping[str, Service],
     endpoints: Mapping[str, Endpoint],
     environment: Mapping[str, str],
@@ -84,19 +87,21 @@ def compose(
     """The files of `stack/` that only a Compose stack has.
 
     Args:
-        spec: the cluster as `haop.toml` declares it.
+        project: the cluster as `haop.toml` declares it, and its placement on this machine.
         services: the nodes and the sidecars. Only the names of their secrets are used.
         endpoints: the address of each node for its peers.
         environment: variables of every node's container.
     """
-    nodes = [service for service in services.values() if service.kind is Kind.NODE]
+    spec, nodes = project.spec, [service for service in services.values() if service.kind is Kind.NODE]
     shared = dict(set.intersection(*(set(node.environment.items()) for node in nodes)))
     values = {
         "cluster": spec.name,
         "compose": spec.compose,
         "shared_environment": {name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
         "node": nodes[0],
-        "package": package.ARCHIVE,
+        "homes": HOMES,
+        "home": None if project.placement.no_home else project.home,
+        "socket": project.placement.socket,
         "services": [service for service in services.values() if not service.is_guest],
         "guest": next((service for service in services.values() if service.is_guest), None),
         "places": endpoints,
@@ -109,11 +114,21 @@ def compose(
         "confirming": quorum(node.name for node in spec.nodes[1:]) if spec.durability is Durability.SYNC else "",
         "patroni": False,
     }
-    names = ["compose.yaml", "health.sh", "init_scripts.sh", "new_cluster.sh"]
+    names = ["compose.yaml", "apply.sh", "health.sh", "init_scripts.sh", "new_cluster.sh"]
     names += ["endpoint/service.yaml"] if spec.guests else []
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
-    return {**_rendered(names, values), **texts}
+    files = _rendered(names, values)
+    return {**{name: _signed(text) if name.endswith(".yaml") else text for name, text in files.items()}, **texts}
+
+
+def is_unedited(text: str) -> bool:
+    """Whether a file has the checksum with which haop rendered it, perhaps for another machine."""
+    return text == _signed(text.rpartition(_CHECKSUM)[0])
+
+
+def _signed(text: str) -> str:
+    return f"{text}{_CHECKSUM}{hashlib.sha256(text.encode()).hexdigest()[:16]}\n"
 
 
 def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> dict[str, str]:

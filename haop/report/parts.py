@@ -22,7 +22,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.service import State
 from haop.operations import logs as operations
-from haop.project import CONFIG, ENV, STATE, Event, Project, Secrets
+from haop.project import CONFIG, ENV, Event, Project, Secrets
 from haop.report import configuration, logs
 from haop.report.redaction import Redactor
 from haop.system import files, private_files
@@ -92,7 +92,7 @@ class _Sources:
     """Reads as much of a project as can be read."""
 
     def __init__(self, root: Path) -> None:
-        self._root = root
+        self._root, self._records = root, project.records_of(root)
         self._config, self._env = _attempt(lambda: _read(root / CONFIG)), _attempt(lambda: _read(root / ENV))
         self._document = configuration.parse(self._config) if isinstance(self._config, str) else {}
         env = self._env if isinstance(self._env, str) else ""
@@ -112,7 +112,7 @@ class _Sources:
             "events.jsonl": self._events,
             "drills.json": self._drills,
         }
-        if (self._root / STATE / "guard" / "log").exists():
+        if (self._records / "guard" / "log").exists():
             sources["logs/guard.log"] = self._guard_log
         if isinstance(self._places, Exception):
             return {**sources, "logs": partial(self._log, "")}
@@ -130,7 +130,7 @@ class _Sources:
         """The project with only the tables that lead to its logs, for a `haop.toml` that haop refuses."""
         try:
             tables = {name: table for name, table in self._document.items() if name in _PLACES}
-            return Project(self._root, ClusterSpec.from_toml(tables, None))
+            return Project(self._root, ClusterSpec.from_toml(tables, None), home=self._records)
         except SpecError:
             return _required(self._project)
 
@@ -171,7 +171,7 @@ class _Sources:
 
     def _drills(self) -> str:
         reports, unreadable = [], []
-        for path in sorted((self._root / STATE / "drills").glob("*.json"))[-_DRILLS:]:
+        for path in sorted((self._records / "drills").glob("*.json"))[-_DRILLS:]:
             try:
                 stored = dict(json.loads(_read(path)))
             except (OSError, ValueError, TypeError):
@@ -186,7 +186,7 @@ class _Sources:
         return _json(reports)
 
     def _guard_log(self) -> str:
-        with os.fdopen(private_files.regular(self._root / STATE / "guard" / "log"), "rb") as file:
+        with os.fdopen(private_files.regular(self._records / "guard" / "log"), "rb") as file:
             lines = [line.decode(errors="replace") for line in islice(files.newest_first(file), _ENTRIES)]
         return _lines(self.redactor.text(line) for line in reversed(lines) if _is_of_guard(line))
 

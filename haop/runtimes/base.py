@@ -49,7 +49,7 @@ class Runtime(Protocol):
         """Refuse a configuration that could not start: a port in use, settings that PostgreSQL rejects."""
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
-        """Create what services need: images, networks, volumes, containers. Starts nothing.
+        """Create what services need: images, networks, volumes, containers. Applies their files, and starts nothing.
 
         Returns:
             Running services that have an older configuration.
@@ -199,6 +199,26 @@ class Runtime(Protocol):
     def check_programs(self, settings: str, step: Step) -> None:
         """Get the nodes' programs, and refuse settings that they reject. The data may be of another version."""
         return
+
+    def applied_files(self) -> Mapping[str, bytes]:
+        """The files of the project's folder as `haop up` has last applied them, by their paths; none if unknown."""
+        return {}
+
+    def remember(self, name: str) -> None:
+        """For the guard: note what it needs to create a service again if that is removed."""
+        return
+
+    def needs_restart_for_secrets(self, service: Service) -> bool:
+        """Whether a running sidecar has got secrets that it reads only at its start."""
+        return False
+
+    def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, bool]]:
+        """Report each node that is asked to stop (True) or started (False); only for a deployment `in_containers`.
+
+        Raises:
+            HaopError: they cannot be observed, now or any more.
+        """
+        raise HaopError("the nodes do not run in containers")
 
     def prepare_create(self) -> None:
         """Do the slow reading of the next `create`, while there is time. Changes nothing, and raises nothing."""

@@ -58,8 +58,9 @@ class RunAs:
 def owner(path: Path) -> RunAs | None:
     """The user, other than root, who can change or replace a path: the owner of it or of a parent folder."""
     for part in (*reversed(path.parents), path):
-        if (status := part.stat()).st_uid:
-            return _user_of(status)
+        with suppress(FileNotFoundError):
+            if (status := part.stat()).st_uid:
+                return _user_of(status)
     return None
 
 

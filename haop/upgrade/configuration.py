@@ -8,11 +8,10 @@ from pathlib import Path
 
 from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.project import CONFIG, Project, config_file
+from haop.project import CONFIG, Project, config_file, with_document
 from haop.system import state_file
 from haop.upgrade.record import Programs
 
@@ -64,7 +63,7 @@ def cluster_with(project: Project, programs: Programs) -> Cluster:
     """
     document = tomllib.loads(edited(config_file.read(project), programs).removeprefix("\ufeff"))
     try:
-        return Cluster.of(Project(project.root, ClusterSpec.from_toml(document, sidecar_kinds())))
+        return Cluster.of(with_document(project, document))
     except SpecError as error:
         raise Refused(f"with PostgreSQL {programs.postgres}: {error}") from error
 

@@ -111,7 +111,7 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
         with progress.step("checkpoint; the clone catches up"):
             record.write(old.project, begun, Phase.SWITCHING)
             stop_features(old)
-            guard_hold.pause(old.project, None, guard_hold.DOWN)
+            guard_hold.pause(old.project, None, guard_hold.REPLACING)
             _exclude_others(old, progress)
             if isinstance(old.engine, Upgradable):
                 old.engine.keep_primary(node)
@@ -248,7 +248,7 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
         begun = record.write(project, begun, Phase.RETURNING)
         stop_features(old)
-        guard_hold.pause(project, None, guard_hold.DOWN)
+        guard_hold.pause(project, None, guard_hold.REPLACING)
         _exclude_others(old, progress)
         with planned_stop(new, force=True, cancellable=False) as note:
             with progress.step(f"put the data of PostgreSQL {begun.before.postgres} back"):

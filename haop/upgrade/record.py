@@ -135,8 +135,8 @@ def clear_minor(project: Project) -> None:
 
 
 def _minor_file(project: Project) -> Path:
-    return project.state / "upgrade-minor.json"
+    return project.records / "upgrade-minor.json"
 
 
 def _file(project: Project) -> Path:
-    return project.state / "upgrade.json"
+    return project.records / "upgrade.json"

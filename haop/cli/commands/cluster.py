@@ -107,7 +107,7 @@ def up(
         show_started(cluster, assessment, as_json=as_json)
     finally:  # also if the cluster is degraded
         if assessment.status.primary and not (yes or as_json):
-            offer_install(ctx, cluster)
+            offer_install(ctx)
 
 
 def restart(

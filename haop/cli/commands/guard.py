@@ -9,7 +9,6 @@ from haop.cli.help import HabitGroup
 from haop.cli.options import JsonOption, load_project, open_cluster
 
 if TYPE_CHECKING:
-    from haop.cluster import Cluster
     from haop.guard.boot import Installed
 
 _NOT_RUNNING = "guard not running: no automatic failover"
@@ -39,7 +38,7 @@ def run(ctx: typer.Context) -> None:
     """
     from haop.cli.guard_process import watch
 
-    watch(open_cluster(ctx))
+    watch(load_project(ctx, applied=True))
 
 
 @app.command()
@@ -80,6 +79,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
                 "enabled": project.spec.guard.enabled,
                 "pid": guard.pid if guard else None,
                 "since": guard.since if guard else None,
+                "service": guard.is_service if guard else project.spec.guard_is_service,
                 "at_boot": starter,
                 "stalled": stalled,
                 "waits": idle_reason,
@@ -95,8 +95,9 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     else:
         runtime_problem = process.runtime_problem(project, guard) if guard else None
         problems = [] if runtime_problem else state.get("trouble", [])  # each of them would repeat that reason
+        form = "a service, " if guard and guard.is_service else ""
         lines = [
-            f"guard running since {guard.since} (process {guard.pid})" if guard else _NOT_RUNNING,
+            f"guard running since {guard.since} ({form}process {guard.pid})" if guard else _NOT_RUNNING,
             f"priority: {guard.priority}" if guard else None,
             f"at boot: started by {starter}" if starter else "at boot: not started; to change that: haop guard install",
             stalled and f"stalled: {stalled}; start a new guard: haop up",
@@ -197,7 +198,7 @@ def install(
     ctx: typer.Context,
     show: Annotated[bool, typer.Option("--print", help="Print the systemd unit, change nothing.")] = False,
 ) -> None:
-    """Let systemd or cron start the guard at boot.
+    """Let systemd or cron start the guard at boot. A guard that is a service of the stack needs neither.
 
     Run as root, it installs a system unit in /etc/systemd/system. Run as another user, it installs a user unit in
     ~/.config/systemd/user, and runs `loginctl enable-linger`, so that the unit runs without a login. systemd also
@@ -222,6 +223,9 @@ def install(
     if show:
         OUT.print(systemd.text(project), end="", soft_wrap=True, highlight=False)
         return
+    if project.spec.guard_is_service:
+        OUT.print("nothing to install: the guard is a service of the stack, and Docker starts it at boot")
+        return
     _print_installed(boot.install(project))
 
 
@@ -239,12 +243,12 @@ def uninstall(ctx: typer.Context) -> None:
     from haop.guard import boot
 
     if removed := boot.uninstall(load_project(ctx, as_root=True)):
-        OUT.print(f"removed {removed}; haop up starts a guard in the background if none is running", soft_wrap=True)
+        OUT.print(f"removed {removed}; haop up starts a guard if none is running", soft_wrap=True)
     else:
         OUT.print("no systemd unit and no crontab line is installed")
 
 
-def offer_install(ctx: typer.Context, cluster: "Cluster") -> None:
+def offer_install(ctx: typer.Context) -> None:
     """Ask at a terminal, once, whether the guard should start at boot. A failure is only a warning."""
     import sys
 
@@ -252,8 +256,11 @@ def offer_install(ctx: typer.Context, cluster: "Cluster") -> None:
     from haop.errors import HaopError
     from haop.guard import boot, process
 
+    if not (sys.stdin.isatty() and sys.stderr.isatty()):
+        return
+    cluster = open_cluster(ctx)  # again: `haop up` may have chosen another place for the guard
     project = cluster.project
-    if not (sys.stdin.isatty() and sys.stderr.isatty() and cluster.guarded and boot.should_offer(project)):
+    if not (cluster.guarded and boot.should_offer(project)):
         return
     ctx.close()  # releases the command's locks: the guard is idle under them, and the answer may take hours
     question = "\nAfter a reboot there is no failover and no alert until the guard runs. Start the guard at boot?"

@@ -259,7 +259,7 @@ def _prepare_report_folder(project: "Project") -> None:
     Raises:
         Refused: the folder cannot be created, or is not writable.
     """
-    folder = project.state / "drills"
+    folder = project.drills
     try:
         folder.mkdir(parents=True, exist_ok=True)
         with TemporaryFile(dir=folder):
@@ -301,5 +301,5 @@ def _write_outputs(project: "Project", suite: "Suite", files: Sequence[Path] | N
 def _ledger(project: "Project", report: "Report") -> "Ledger | None":
     from haop.drills import ledger
 
-    path = project.state / "drills" / f"{report.id}.ledger.gz"
+    path = project.drills / f"{report.id}.ledger.gz"
     return ledger.load(path) if path.exists() else None

@@ -63,7 +63,7 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
         "addons": [
             {
                 "name": name,
-                "port": spec.sidecars[name].port,
+                "port": _port(spec, name),
                 "service": str(sidecar.state),
                 "image": sidecar.image,
                 "remark": sidecar.remark,
@@ -99,13 +99,18 @@ def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
 def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
     """A line for each sidecar, then the images in use."""
     for name, service in assessment.sidecars.items():
-        port = spec.sidecars[name].port
+        port = _port(spec, name)
         where = f" on 127.0.0.1:{port}" if port and service.state is State.RUNNING else ""
         style = "green" if service.state is State.RUNNING and not service.remark else "red"
         yield Text.assemble((f"{name} ", "bold"), (str(service.state), style), where)
     services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.sidecars)
     if images := dict.fromkeys(short_image(service.image) for service in services.values() if service.image):
         yield Text(f"images: {' · '.join(images)}", "dim")
+
+
+def _port(spec: ClusterSpec, name: str) -> int:
+    """`haop up` may have added the guard's services since `spec` was read; they have no port."""
+    return spec.sidecars[name].port if name in spec.sidecars else 0
 
 
 def _version(assessment: Assessment, spec: ClusterSpec) -> str:

@@ -207,9 +207,9 @@ class _Converging:
             list(pool.map(start, names))
 
     def idle_sidecars(self) -> tuple[str, ...]:
-        """The sidecars that are not running."""
+        """The sidecars that are not running. Only `haop up` starts the guard, at its end."""
         runtime = self.runtime
-        sidecars = (name for name in self.services if name not in self.nodes)
+        sidecars = (name for name, each in self.services.items() if name not in self.nodes and not each.supervises)
         return tuple(name for name in sidecars if runtime.state(name).state is not State.RUNNING)
 
     def is_running(self, name: str) -> bool:
@@ -346,6 +346,15 @@ def _start_standbys(members: Members) -> None:
             waiting_for=f"{', '.join(standbys)} to answer",
             progress=lambda: members.work(*standbys),
         )
+
+
+def adopt_configuration(members: Members) -> None:
+    """Make running servers use the passwords and settings that were applied without `haop up`."""
+    primary_setup.restore_access(members)
+    with primary_setup.connect_to_primary(members, primary_setup.primary_of(members)) as connection:
+        connection.execute("SET synchronous_commit = local")
+        _converge_passwords(members, connection)
+    restart.reload(members, members.observe())
 
 
 def _converge_passwords(members: Members, primary: BoundedConnection) -> None:

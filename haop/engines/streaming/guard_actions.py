@@ -8,7 +8,7 @@ from datetime import datetime
 
 from haop.engines import discarded_wal
 from haop.engines.base import DiskState, EventCallback, Promotion
-from haop.engines.streaming import following, recovery, unconfirmed_standbys
+from haop.engines.streaming import converge, following, recovery, unconfirmed_standbys
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.engines.streaming.following import restart_as_standby
 from haop.engines.streaming.members import Members
@@ -40,6 +40,9 @@ class StreamingGuardOperations:
     def forget(self) -> None:
         unconfirmed_standbys.forget(self._members.project)
         self._members.promotions.forget()
+
+    def adopt_configuration(self) -> None:
+        converge.adopt_configuration(self._members)
 
     def keep_spare_session(self, node: str, *, candidate: bool) -> None:
         """On a busy machine a login takes a second. Without a spare session, the failover opens a new one."""

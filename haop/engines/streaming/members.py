@@ -32,7 +32,7 @@ from haop.postgres import control, replication
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.settings import with_endpoint
-from haop.project import Project, Secrets
+from haop.project import Project, Secrets, applied
 from haop.runtimes.base import STOP_SECONDS, Data, Runtime
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
@@ -62,7 +62,7 @@ class Members(Nodes):
         super().__init__(project, secrets, runtime, accounts)
         assert runtime.data, "streaming replication fences by markers beside the data"
         self.data: Data = runtime.data
-        self.promotions = Promotions(project.state / "guard", runtime.data, [node.name for node in project.spec.nodes])
+        self.promotions = Promotions(project, runtime.data, [node.name for node in project.spec.nodes])
         self._tls = project.tls
 
     @property
@@ -91,10 +91,12 @@ class Members(Nodes):
         }
 
     def _require_authority(self) -> None:
-        """Refuse to create a new authority while servers run with certificates of another: clients would fail."""
+        """Restore a lost authority. Refuse to create one while servers run with certificates of another."""
         if (self._tls / "ca.crt").exists():
             return
         try:
+            if applied.restore(self.project.root, self.runtime.applied_files(), only=applied.TLS):
+                return
             states = {node.name: self.runtime.state(node.name) for node in self.spec.nodes}
         except Refused:  # a new project without Docker: the command that starts something reports it
             return
@@ -304,9 +306,7 @@ def service(
         port=node.port,
         listens_on=_PORT,
         volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
-        folders={posixpath.join("..", scripts): "/docker-entrypoint-initdb.d"}
-        if (scripts := spec.compose.init_scripts)
-        else {},
+        init_scripts=posixpath.join("..", scripts) if (scripts := spec.compose.init_scripts) else None,
         capabilities=_CAPABILITIES,
         health=HealthCheck(script="health.sh", start_period="1h"),  # a large database takes long to clone
         stop_signal="SIGINT",  # fast shutdown: terminates the sessions and writes a checkpoint

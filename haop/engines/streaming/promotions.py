@@ -21,6 +21,7 @@ from haop.engines.base import EventCallback
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.status import ClusterStatus
+from haop.project import Project
 from haop.runtimes.base import Data
 from haop.system import state_file
 
@@ -47,11 +48,18 @@ class Promotions:
     A full disk must not prevent a promotion: if the record cannot be written, that is logged, and the old record stays.
     """
 
-    def __init__(self, folder: Path, data: Data, nodes: Sequence[str]) -> None:
-        self._path = folder / "timeline"
-        self._last = folder / "last"
+    def __init__(self, project: Project, data: Data, nodes: Sequence[str]) -> None:
+        self._project = project
         self._data = data
         self._nodes = nodes
+
+    @property
+    def _path(self) -> Path:
+        return self._project.records / "guard" / "timeline"
+
+    @property
+    def _last(self) -> Path:
+        return self._project.records / "guard" / "last"
 
     def highest_timeline(self, status: ClusterStatus) -> int:
         """The highest timeline in the record, on the servers that answer, and on the disks that are readable."""

@@ -105,7 +105,7 @@ def _restart_in_turn(members: Members, progress: Progress, names: frozenset[str]
             _restart(members, name, progress)
     if (primary := _primary(members)) in names:
         await_streaming(members, frozenset(node.name for node in members.spec.nodes) - {primary}, REJOIN_SECONDS)
-        Switchover(members, None).run(progress, note)
+        Switchover(members, None, is_restart=True).run(progress, note)
     for standby in observed.standbys:
         if standby.name in names and standby.name not in first:
             _restart(members, standby.name, progress)

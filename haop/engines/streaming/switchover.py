@@ -31,7 +31,9 @@ _LAST_BYTES_SECONDS = 10.0
 class Switchover:
     """One switchover. If it fails before the standby is promoted, the old primary is reinstated."""
 
-    def __init__(self, members: Members, to: str | None) -> None:
+    def __init__(self, members: Members, to: str | None, *, is_restart: bool = False) -> None:
+        """With `is_restart` the old primary starts with the current `haop.toml`; else nothing is applied."""
+        self._is_restart = is_restart
         self._members = members
         self._runtime = members.runtime
         self._to = to
@@ -75,7 +77,8 @@ class Switchover:
                     intent.clear(project)
                 raise
         with progress.step(f"{self.plan.old} follows {self.plan.new}"):
-            self._runtime.create(members.services(), progress.step)  # it restarts with the current haop.toml
+            if self._is_restart:
+                self._runtime.create(members.services(), progress.step)
             rejoin(members, self.plan.old, note)
             standbys = frozenset(node.name for node in members.spec.nodes) - {self.plan.new}
             followed = await_streaming(members, standbys, REJOIN_SECONDS)

@@ -192,7 +192,7 @@ def _nodes(project: Project, record: _Record) -> list[str]:
 
 
 def _path(project: Project) -> Path:
-    return project.state / "guard" / "behind.json"
+    return project.records / "guard" / "behind.json"
 
 
 def _now() -> str:

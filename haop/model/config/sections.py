@@ -18,6 +18,7 @@ IMAGE = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*")
 _STOPPED_SECONDS = 0.5
 
 NOTIFY_URLS, HEARTBEAT = "NOTIFY_URLS", "HEARTBEAT_URL"  # keys of `.env`: they contain tokens and passwords
+PROGRAM = "exec:///"  # an address that is a program
 EXAMPLES = f"examples for {NOTIFY_URLS} in .env: slack:// tgram:// mailto:// json:// (a webhook): https://appriseit.com"
 
 PSQL_SETTING = "psql_superuser = true under [compatibility] in haop.toml"
@@ -100,6 +101,7 @@ class GuardSpec:
     """Automatic failover: whether the guard runs, and what it may do."""
 
     enabled: bool = True
+    service: bool = False  # on Compose it is a service of the stack, where that can work; else a process of the host
     salvage: bool = True  # before a promotion, replay the WAL that only the dead primary has
     rebuild: bool = False  # clone a node again if it cannot rejoin otherwise
     stopped_after_seconds: float = _STOPPED_SECONDS  # a primary is replaced if it is stopped for so long
@@ -109,6 +111,7 @@ class GuardSpec:
     def from_table(cls, table: Table) -> Self:
         spec = cls(
             enabled=table.flag("enabled", default=True),
+            service=table.flag("service", default=False),
             salvage=table.flag("salvage", default=True),
             rebuild=table.flag("rebuild", default=False),
             stopped_after_seconds=table.duration("stopped_after", _STOPPED_SECONDS),

@@ -44,6 +44,8 @@ class Sidecar:
     may_have_own_host: ClassVar[bool] = False  # multi-host: it may run on another host than the other sidecars
     serves_clients: ClassVar[bool] = True  # whether its restart interrupts the cluster's clients
     scrapes: ClassVar[bool] = False  # whether it reads the metrics of the guard
+    is_guard: ClassVar[bool] = False  # the guard's feature starts, replaces and reports it
+    needs_guard_service: ClassVar[bool] = False  # on one machine a guard that is a process does its work
     keeps_data: ClassVar[bool] = False
     slots: ClassVar[tuple[str, ...]] = ()  # replication slots that it uses, on every node
     logs_as_node: ClassVar[bool] = False  # its log has PostgreSQL's format: `haop logs` shows it

@@ -201,6 +201,11 @@ class ClusterSpec:
         return self.durability is Durability.SYNC or self.zero_loss
 
     @property
+    def guard_is_service(self) -> bool:
+        """Whether the guard is a service of the stack: `haop.toml` asks for it, and this machine allows it."""
+        return any(sidecar.is_guard for sidecar in self.sidecars.values())
+
+    @property
     def deployment(self) -> Deployment:
         return DEPLOYMENTS[self.runtime]
 
@@ -354,13 +359,17 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
     for kind in kinds:
         table = kind.table or kind.name
         given = table in top.values
+        if kind.needs_guard_service and not hosts_spec:
+            if not any(each.is_guard for each in found.values()):
+                continue
+            notifies(top, has_keys=False)
         if runtime in kind.runtimes:
             parsed = kind.from_table(top.table(table, required=False), given=given)
             if parsed and hosts_spec and kind.per_host:
                 found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in hosts_spec.machines}
             elif parsed:
                 found[kind.name] = parsed
-        elif given and table not in {PAGES, ENDPOINT, "notify"}:
+        elif given and table not in {PAGES, ENDPOINT, "guard"}:
             raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}')
     return found
 
@@ -397,6 +406,8 @@ def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
         check_ports(spec.hosts, spec.nodes, hosts)
         if not spec.require_tls:
             raise SpecError("database.require_tls", "over several hosts clients need TLS; remove it")
+    if spec.guard.service and not spec.deployment.in_containers:
+        raise SpecError("guard.service", f'only with runtime = "compose", not {spec.runtime!r}')
     if spec.adopted and spec.deployment is not COMPOSE:
         raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
     if spec.hosts:

@@ -82,6 +82,12 @@ def hash_of(container: Mapping[str, Any]) -> str:
     return str(container["Config"]["Labels"].get("com.docker.compose.config-hash"))
 
 
+def origin_of(container: Mapping[str, Any]) -> str | None:
+    """The project's folder from which a container was created."""
+    stack = container["Config"]["Labels"].get("com.docker.compose.project.working_dir")
+    return str(PurePosixPath(stack).parent) if stack else None
+
+
 def check_data(
     spec: ClusterSpec, containers: "Containers", data: PurePosixPath, cluster: PurePosixPath, step: Step
 ) -> None:

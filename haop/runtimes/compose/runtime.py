@@ -1,13 +1,12 @@
 """Runs services as containers of one Compose stack.
 
-`docker compose` creates and removes containers. Everything else uses Docker's API: inspect, start, stop, kill. All
-files that a node needs are in `stack/` and `.haop/secrets/`, so that it also starts without haop.
+`docker compose` creates containers. Everything else uses Docker's API: inspect, start, stop, kill, remove. All files
+that a node needs are in volumes, so that it also starts without haop, and without the project's folder.
 """
 
 import os
-import sys
 import threading
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -22,18 +21,17 @@ from haop.model import authentication
 from haop.model import settings as session
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import ENDED, Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
-from haop.project import STATE, Project
+from haop.project import CURRENT, Project, applied
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
+from haop.runtimes.compose import bundle, preflight, scripts
 from haop.runtimes.compose import logs as container_logs
-from haop.runtimes.compose import preflight, scripts
 from haop.runtimes.compose.data import ContainerData
-from haop.runtimes.compose.stack import CLUSTER, Stack, write_secrets
+from haop.runtimes.compose.stack import CLUSTER, Stack
 from haop.runtimes.names import is_node
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
-_IN_STATE = f"../{STATE}/"  # as compose.yaml names a folder of .haop
 _GRACE_SECONDS = 10  # Docker's default
 
 # The container has the passwords in memory, readable only for the same user; psql needs them in another file format.
@@ -54,9 +52,6 @@ trap 'exit 1' TERM HUP
 unset HAOP_PASSFILE_LINES
 psql "$@"
 """
-
-_SELINUX_ATTRIBUTE = "security.selinux"
-_SELINUX_LABEL = b"system_u:object_r:container_file_t:s0\0"
 
 
 class ContainerNetworks:
@@ -145,7 +140,7 @@ class ComposeRuntime(Runtime):
             "POSTGRES_PASSWORD_FILE": f"{_SECRETS}/superuser_password",
         }
         endpoints = {node.name: self.endpoint(node.name, peers=True) for node in self._spec.nodes}
-        return rendering.compose(self._spec, services(), endpoints, environment)
+        return rendering.compose(self.stack.project, services(), endpoints, environment)
 
     def check(self, settings: str) -> None:
         """Refuse an unusable Docker, and names, volumes or ports that are in use."""
@@ -159,20 +154,39 @@ class ComposeRuntime(Runtime):
         preflight.check_running(self._spec, self.stack.containers)
 
     def provide(self, services: Mapping[str, Service]) -> None:
-        """Write the files below `.haop/secrets` that compose.yaml mounts, and label haop's mounts for SELinux."""
-        state = self.stack.project.state
-        write_secrets(state / "secrets", services)
-        mounted = [path for service in services.values() for path in service.folders if path.startswith(_IN_STATE)]
-        folders = [state / path.removeprefix(_IN_STATE) for path in mounted]
-        for folder in (folder for folder in folders if not folder.exists()):
-            folder.mkdir()
-            folder.chmod(0o755)  # whatever the umask is: the container's user is not a user of this machine
-        _label_for_containers((self.stack.project.stack, state / "secrets", *folders))
+        """Write the bundle that the next `docker compose up` applies."""
+        bundle.write(self.stack.project, services)
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
-        """Pull or build images, create networks, volumes and containers; running containers are not changed."""
-        self.provide(services)
+        """Pull or build images, create networks, volumes and containers, and apply their files."""
         return self.stack.creator.all(services, self._networks.names, step)
+
+    def applied_files(self) -> Mapping[str, bytes]:
+        from haop.docker.helpers import read_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        if not self.stack.containers.volume_exists(bundle.PROJECT_VOLUME):
+            return {}
+        content = read_volume(
+            self.stack.containers, self._volume(bundle.PROJECT_VOLUME), f"{CURRENT}/{bundle.PROJECT_FILES}"
+        )
+        return applied.decode(content) if content else {}
+
+    def remember(self, name: str) -> None:
+        self.stack.creator.remember(name)
+
+    def needs_restart_for_secrets(self, service: Service) -> bool:
+        found = self.stack.containers.inspect(service.name)
+        return bool(
+            found and found["State"]["Running"] and self.stack.creator.needs_restart_for_secrets(service, found)
+        )
+
+    def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, bool]]:
+        from haop.docker.stop_requests import stop_requests  # noqa: PLC0415 - see above
+
+        return stop_requests(self._spec.name, names, until)
+
+    def _volume(self, name: str) -> str:
+        return f"{self._spec.name}_{name}"
 
     def prepare_create(self) -> None:
         with suppress(HaopError):
@@ -197,12 +211,13 @@ class ComposeRuntime(Runtime):
             report,
             data=self.stack.data,
             node=node,
-            folders={str(self.stack.project.stack): "/etc/haop"},
+            folders={self._volume(bundle.STACK_VOLUME): "/etc/haop"},
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
         """Runs in a temporary container of the nodes' image."""
-        files = self.stack.project.state / "secrets" / node
+        secrets, files = self._volume(bundle.secrets_volume(node)), self.stack.project.state / "secrets" / node
+        is_applied = self.stack.containers.volume_exists(bundle.secrets_volume(node))  # not by an earlier release
         return scripts.run_job(
             self.stack.containers,
             self._spec,
@@ -210,8 +225,10 @@ class ComposeRuntime(Runtime):
             job,
             report,
             network=self._networks.names[1],
-            secrets={str(files / name): f"/run/secrets/{name}" for name in ("passfile", "ca.crt")},
-            shared=f"{self._spec.name}_cluster",
+            secrets={secrets: "/run/secrets"}
+            if is_applied
+            else {str(files / name): f"/run/secrets/{name}" for name in ("passfile", "ca.crt")},
+            shared=self._volume("cluster"),
         )
 
     def check_programs(self, settings: str, step: Step) -> None:
@@ -239,14 +256,19 @@ class ComposeRuntime(Runtime):
         """Orphaned containers, and orphaned volumes of nodes."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        return sorted(orphans.find(self.stack.containers, self._spec.name) - {"cluster", *self._names()})
+        found = orphans.find(self.stack.containers, self._spec.name) - {"cluster", *self._names()}
+        return sorted(name for name in found if not bundle.is_applied_volume(name))
 
     def remove(self, name: str) -> None:
-        """Remove the container, then the volume."""
+        """Remove the container, then its volumes."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         self.stop(name)
         orphans.remove(self.stack.containers, self._spec.name, name)
+        one_shot, secrets = self.stack.containers.inspect(bundle.APPLY), bundle.secrets_volume(name)
+        if one_shot and any(mount.get("Name") == self._volume(secrets) for mount in one_shot["Mounts"]):
+            self.stack.containers.remove(bundle.APPLY)
+        orphans.remove(self.stack.containers, self._spec.name, secrets)
 
     def state(self, name: str) -> ServiceState:
         """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
@@ -298,7 +320,6 @@ class ComposeRuntime(Runtime):
 
     def start(self, service: Service) -> None:
         """Start the container, created if it is missing. From now on Docker may restart it, unless it is fenced."""
-        self.provide({service.name: service})
         self.stack.creator.ensure(service.name)
         if service.is_guest and not self.stack.containers.inspect(service.name):
             return  # a finding says how to create it
@@ -380,23 +401,26 @@ class ComposeRuntime(Runtime):
         )
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
-        """Remove containers and networks; with `volumes`, the volumes."""
-        self.stack.containers.check_all()
+        """Remove containers and networks; with `volumes`, the volumes and the home. Needs no file of `stack/`."""
+        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        containers = self.stack.containers
+        containers.check_all()
         if not volumes:
             existing = [node.name for node in self._spec.nodes if self.stack.containers.inspect(node.name)]
             self.stack.creator.require_nothing_outside(existing)
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
-        on_line = (
-            report
-            if not volumes
-            else lambda line: report(line) if "Volume" in line and "Removing" not in line else None
-        )
-        self.stack.compose.run("down", *(["--volumes"] if volumes else []), report=on_line)
-        if volumes and self._spec.guests:
-            for name in self._spec.guests:
-                self.stack.containers.remove(name)  # without the network it could never start again
-            self.stack.containers.remove_network(self._spec.name)
+        for name in {*self._names(), *orphans.internal(containers)} - (set() if volumes else self._spec.guests):
+            containers.remove(name)  # without the network a guest could never start again
+        for network in self._networks.names[1:] if self._spec.guests and not volumes else self._networks.names:
+            containers.remove_network(network)
+        if volumes:
+            for name in sorted(orphans.find(containers, self._spec.name) - self._spec.adopted.keys()):
+                if not bundle.is_applied_volume(name):
+                    report(f"the volume {self._volume(name)}")
+                orphans.remove(containers, self._spec.name, name)
+            applied.delete(self.stack.project)
 
     def _names(self) -> Sequence[str]:
         return [node.name for node in self._spec.nodes] + list(self._spec.sidecars)
@@ -417,9 +441,9 @@ class ComposeRuntime(Runtime):
 
 
 def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
-    """The project folder of a container's secrets, and whether some of them are missing there."""
+    """The project folder of a container, and whether secrets are missing there, which an earlier release mounted."""
     secrets = [Path(mount["Source"]) for mount in found["Mounts"] if mount["Destination"].startswith("/run/secrets/")]
-    return str(secrets[0].parents[3]) if secrets else None, not all(path.exists() for path in secrets)
+    return preflight.origin_of(found), not all(os.path.exists(path) for path in secrets)  # noqa: PTH110 - it never raises
 
 
 def _psql_argv(
@@ -455,23 +479,3 @@ def _psql_argv(
         "psql",
         *arguments,
     )
-
-
-def _label_for_containers(folders: Iterable[Path]) -> None:
-    """Set the SELinux label that lets all containers read these folders; new files inherit it. No link is followed.
-
-    A file without a label, or on a file system that has one label for all (NFS), is left as it is.
-
-    The label is the one that the option `z` of a bind mount sets. Compose has no such option for secrets, and a changed
-    mount would recreate the containers of every cluster, also on machines without SELinux.
-    """
-    if sys.platform != "linux":
-        return
-    for folder in folders:
-        if folder.is_symlink():
-            continue
-        for parent, _, files in os.walk(folder):
-            for path in (Path(parent), *(Path(parent, name) for name in files)):
-                with suppress(OSError):
-                    if b":container_file_t:" not in os.getxattr(path, _SELINUX_ATTRIBUTE, follow_symlinks=False):
-                        os.setxattr(path, _SELINUX_ATTRIBUTE, _SELINUX_LABEL, follow_symlinks=False)

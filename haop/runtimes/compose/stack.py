@@ -1,8 +1,9 @@
-"""Creates and recreates the containers of `stack/compose.yaml`, with their secret files."""
+"""Creates and recreates the containers of `stack/compose.yaml`, and applies their files."""
 
+import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
@@ -12,18 +13,21 @@ from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
 from haop.model.service import Service
-from haop.project import ENV, Project
+from haop.project import ENV, Project, applied, guard_hold, locks, records
+from haop.project.placement import HOMES, NotPlaced, Placement
 from haop.runtimes.base import Step
-from haop.runtimes.compose import logs, preflight
+from haop.runtimes.compose import bundle, logs, preflight
+from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
-from haop.system import package
+from haop.system import state_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from haop.docker.containers import Containers
 
+_SECRETS = PurePosixPath("/run/secrets")
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
 
 
@@ -47,7 +51,12 @@ class ContainerCreator:
         self.follows_tag = False  # only for `haop upgrade`, which has compared the collations
 
     def all(self, services: Mapping[str, Service], networks: Sequence[str], step: Step) -> Sequence[str]:
-        """Create missing containers, recreate outdated stopped ones; returns the outdated ones that are running."""
+        """Create missing containers, recreate outdated stopped ones, and apply the bundle.
+
+        Returns:
+            The outdated services that are running.
+        """
+        bundle.write(self._project, services)
         if self._spec.guests:
             self._containers.ensure_network(self._spec.name)
         services = {name: service for name, service in services.items() if not service.is_guest}
@@ -59,19 +68,15 @@ class ContainerCreator:
             tagged = self._containers.image_id(tag)
             moved = (n for n, found in existing.items() if found["Config"]["Image"] == tag and found["Image"] != tagged)
             outdated += moved
-        # These read their secrets only at startup.
-        read_once = {name for name in existing if not (is_node(self._spec, name) or services[name].reloads)}
-        running = [
-            name
-            for name, found in existing.items()
-            if found["State"]["Running"]
-            and (name in outdated or (name in read_once and self.has_newer_secrets(name, found)))
-        ]
-        if images := self._missing_images() if running else ():
+        running = {name: found for name, found in existing.items() if found["State"]["Running"]}
+        if images := self._missing_images() if running.keys() & outdated else ():
             with step(f"pull {', '.join(images)}") as report:  # before any container is stopped
                 self._run("pull", *(name for name in services if self._image(name) in images), report=report)
         stale = outdated if self._containers.have_networks(*networks) else existing
-        if due := [n for n in services if n not in existing or (n in stale and not existing[n]["State"]["Running"])]:
+        due = [name for name in services if name not in existing or (name in stale and name not in running)]
+        if not (is_applied := self._is_applied()):
+            self._containers.remove(APPLY)  # it applies only once
+        if due:
             self.require_nothing_outside([name for name in due if name in existing])
             images = self._missing_images()
             pull = f"pull {', '.join(images)}; " if images else ""
@@ -79,10 +84,53 @@ class ContainerCreator:
                 self._build(
                     [each for each in services.values() if each.image in {services[n].image for n in due}], report
                 )
-                self._up(*due, report=report)
+                self._up(*due, *([] if is_applied else [APPLY]), report=report)
         preflight.check_image(self._spec, self._containers)  # it may have been pulled only now
         preflight.check_data(self._spec, self._containers, self._data, self._cluster, step)
-        return running
+        if not is_applied:
+            with step("apply the configuration"):
+                self._apply()
+        return [
+            name
+            for name, found in running.items()
+            if name in outdated or self.needs_restart_for_secrets(services[name], found)
+        ]
+
+    def _is_applied(self) -> bool:
+        """Whether the one-shot service has applied this bundle, from this folder, and its home is still there."""
+        found, project = self._containers.inspect(APPLY), self._project
+        return bool(
+            found
+            and (found["State"]["Status"], found["State"]["ExitCode"]) == ("exited", 0)
+            and {*bundle.variables(project)} <= {*found["Config"]["Env"]}
+            and preflight.origin_of(found) == str(project.root)
+            and (project.placement.no_home or project.records != project.state)
+        )
+
+    def _apply(self) -> None:
+        """Run the one-shot service. If it has created the home, move the records there, with this command's locks.
+
+        Raises:
+            NotPlaced: Docker cannot create a home, or this machine does not see it.
+        """
+        project, containers = self._project, self._containers
+        if not containers.inspect(APPLY):
+            self._up(APPLY, report=_ignore_progress)
+        try:
+            containers.start(APPLY)
+        except HaopError as error:
+            if str(HOMES) in error.message:
+                raise _without_home(f"Docker cannot create {HOMES}") from error
+            raise
+        if containers.wait(APPLY):
+            reason = " / ".join(containers.log(APPLY, None, follow=False, last=3))
+            raise HaopError(f"cannot apply the configuration: {reason}", hint="remove the cause, then: haop up")
+        if not project.placement.no_home and project.records == project.state:
+            raise _without_home(f"haop and Docker do not see the same {HOMES}")
+        locks.COMMAND.follow(project)
+        guard_hold.ACTING.follow(project)
+        records.gather(project.state, project.records)
+        applied.publish_configuration(project)
 
     def require_nothing_outside(self, names: Iterable[str]) -> None:
         """Refuse to remove or recreate containers that have data outside their volume: it would be deleted.
@@ -105,14 +153,40 @@ class ContainerCreator:
                     )
 
     def ensure(self, name: str) -> None:
-        """Create the container if it is missing."""
-        if self._containers.inspect(name) is None and name not in self._spec.guests:
+        """Create the container if it is missing; with the applied copy, as the guard has last seen it."""
+        if self._containers.inspect(name) is not None or name in self._spec.guests:
+            return
+        if not self._project.is_applied:
             self._up(name, report=_ignore_progress)
+            return
+        from haop.docker import definitions  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        if guard_hold.down_since(self._project) or not self._definition(name).exists():
+            raise HaopError(f"{name} has no container", hint="create it: haop up")
+        definitions.create(self._containers, name, json.loads(self._definition(name).read_bytes()))
+
+    def remember(self, name: str) -> None:
+        """Store the definition of a container for `ensure`; only once, because a drill may disconnect it later."""
+        from haop.docker import definitions  # noqa: PLC0415 - see above
+
+        path, found = self._definition(name), self._containers.inspect(name)
+        if found and not (path.exists() and json.loads(path.read_bytes())["id"] == found["Id"]):
+            state_file.replace(path, json.dumps(definitions.of(found)), mode=0o600)
+
+    def _definition(self, name: str) -> Path:
+        return self._project.records / "guard" / "containers" / f"{name}.json"
+
+    def needs_restart_for_secrets(self, service: Service, found: Mapping[str, Any]) -> bool:
+        """Whether a sidecar that reads its secrets only at its start has got newer ones."""
+        reads_once = not (is_node(self._spec, service.name) or service.reloads or service.supervises)
+        return reads_once and self.has_newer_secrets(service.name, found)
 
     def has_newer_secrets(self, name: str, found: Mapping[str, Any]) -> bool:
-        """Whether a service's secrets have changed since its container started."""
-        changed = _secrets_changed_at(self._project.state / "secrets" / name)
-        return changed is not None and changed > logs.parse_time(found["State"]["StartedAt"])
+        """Whether other secrets were applied since a container started; unknown for one of an earlier release."""
+        if not any(mount["Destination"] == str(_SECRETS) for mount in found["Mounts"]):
+            return any(PurePosixPath(mount["Destination"]).parent == _SECRETS for mount in found["Mounts"])
+        changed = self._containers.files.modified(name, _SECRETS / bundle.CHANGED)
+        return changed is not None and datetime.fromisoformat(changed) > logs.parse_time(found["State"]["StartedAt"])
 
     def _up(self, *names: str, report: "Callable[[str], None]") -> None:
         self._run("up", "--no-start", "--no-deps", *names, report=report)
@@ -140,6 +214,10 @@ class ContainerCreator:
 
     def _image(self, name: str) -> str | None:
         return node_image(self._spec) if is_node(self._spec, name) else self._spec.sidecars[name].image
+
+
+def _without_home(reason: str) -> NotPlaced:
+    return NotPlaced(reason, Placement(no_home=reason, no_service=reason))
 
 
 def _ignore_progress(line: str) -> None:
@@ -179,36 +257,3 @@ class Stack:
         found = self.containers.inspect(name)
         state = found["State"] if found else {"Running": False}
         return bool(state["Running"] and not state["Restarting"] and not state["Paused"])
-
-
-def _secrets_changed_at(folder: Path) -> datetime | None:
-    """The time of the last change of a service's secrets; None if it has none.
-
-    The CA certificate does not count: a new one has the same key, so the old one stays valid.
-    """
-    times = [path.stat().st_mtime for path in folder.glob("*") if path.name != "ca.crt"]
-    return datetime.fromtimestamp(max(times), UTC) if times else None
-
-
-def write_secrets(folder: Path, services: Mapping[str, Service]) -> None:
-    """Write one folder per service and one file per secret; unchanged files are not written.
-
-    Only the owner can enter the folder. All users in the container can read the mounted files, because an application's
-    user has another ID there. Files are changed in place: a mount follows the file, not its name.
-    """
-    for service in services.values():
-        if not service.secrets:
-            continue
-        home = folder / service.name
-        for directory in (folder, home):
-            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        files = {str(name): text.encode() for name, text in service.secrets.items()}
-        if service.runs_haop:
-            files[package.ARCHIVE] = package.archive()
-        for name, content in files.items():
-            path = home / name
-            if not path.exists() or path.read_bytes() != content:
-                path.touch(mode=0o600)
-                path.chmod(0o600)  # with mode 0444 only root could write to it
-                path.write_bytes(content)
-            path.chmod(0o444)

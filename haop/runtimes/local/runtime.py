@@ -17,10 +17,11 @@ from pathlib import Path, PurePosixPath
 import psutil
 
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
-from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Service, ServiceState, State
 from haop.postgres import binaries
+from haop.project import CURRENT, STACK, Project, applied
+from haop.project.records import APPLIED
 from haop.runtimes import fence_marker, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.runtimes.local import logs, preflight, processes
@@ -40,12 +41,18 @@ _VERSION = PurePosixPath("PG_VERSION")
 class LocalRuntime(Runtime):
     """Runs nodes as processes. Their network cannot be disconnected."""
 
-    def __init__(self, spec: ClusterSpec, state: Path, stack: Path) -> None:
-        self._spec = spec
-        self._state = state
-        self._stack = stack
-        self._folders = LocalFolders(state / "local", spec.local.user)
+    def __init__(self, project: Project) -> None:
+        self._project = project
+        self._spec = project.spec
+        self._state = project.state
+        self._applied = project.state / APPLIED / STACK
+        self._folders = LocalFolders(project.state / "local", project.spec.local.user)
         self._pids: dict[str, tuple[int, str | None]] = {}  # a cache for `frozen`: each node's PID and its identity
+
+    @property
+    def _stack(self) -> Path:
+        """The applied copy; a cluster of an earlier release has none before its next `haop up`."""
+        return self._applied / CURRENT if (self._applied / CURRENT).is_dir() else self._project.stack
 
     @cached_property
     def data(self) -> LocalData:
@@ -119,10 +126,15 @@ class LocalRuntime(Runtime):
             self._folders.prepare(service)
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
-        """Create only the folders and, if the servers' user needs it, a copy of PostgreSQL's package."""
+        """Apply `stack/`. Create the folders and, if the servers' user needs it, a copy of PostgreSQL's package."""
         self.provide(services)
+        applied.publish(self._applied, applied.of_folder(self._project.stack))
+        applied.publish_configuration(self._project)
         _ = self._bindir
         return [each.name for each in services.values() if each.kind is Kind.SIDECAR and self._is_outdated(each)]
+
+    def applied_files(self) -> Mapping[str, bytes]:
+        return applied.of_folder(self._project.applied)
 
     def _is_outdated(self, service: Service) -> bool:
         """Whether a sidecar runs with an outdated environment. A node's settings are in files."""
@@ -311,6 +323,7 @@ class LocalRuntime(Runtime):
             for name in self._folders.names():
                 report(str(self._folders.home / name))
             self._folders.clear()
+            applied.delete(self._project)
 
     @cached_property
     def _installed(self) -> binaries.Installation:

@@ -1,0 +1,49 @@
+"""What the guard does only as a service: it reports to its health check, and follows `docker compose up`."""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from haop.cluster import Cluster
+from haop.project import Project, applied
+from haop.system import state_file
+from haop.system.clock import moment
+
+_BEAT = Path("/tmp/beat")  # noqa: S108 - in the container's memory; templates/guard/guard.sh.j2 reads it
+
+
+def is_service(project: Project) -> bool:
+    """Whether this guard runs in its container, which has the home in place of the project's folder."""
+    return project.root == project.home
+
+
+def beat(seconds: float) -> None:
+    """Tell the health check that the guard hangs, unless it calls this again within so many seconds."""
+    with suppress(OSError):
+        state_file.replace(_BEAT, f"{os.getpid()} {moment().seconds + seconds:.0f}\n", durable=False)
+
+
+def is_in_effect(project: Project) -> bool:
+    """Whether the servers have the passwords and settings of the applied copy."""
+    with suppress(FileNotFoundError):
+        return _record(project).read_text(encoding="utf-8") == applied.version(project)
+    return False
+
+
+def note_in_effect(project: Project) -> None:
+    state_file.replace(_record(project), applied.version(project) or "", durable=False)
+
+
+def bring_into_effect(cluster: Cluster) -> None:
+    """After `docker compose up`: set passwords, reload settings, and restart the sidecars with new secrets."""
+    assert cluster.engine.guard_operations
+    cluster.engine.guard_operations.adopt_configuration()
+    for service in map(cluster.sidecar, cluster.project.spec.sidecars):
+        if cluster.runtime.needs_restart_for_secrets(service):
+            cluster.runtime.stop(service.name)
+            cluster.runtime.start(service)
+    note_in_effect(cluster.project)
+
+
+def _record(project: Project) -> Path:
+    return project.records / "guard" / "in-effect"

@@ -1,0 +1,112 @@
+"""Tells a stop of the whole stack through Docker from a stop of the primary alone, which is a failure.
+
+`docker compose stop`, `restart` and `down`, and a shutdown of the engine, signal all nodes at once. The guard then
+pauses until Docker has started them again.
+"""
+
+import logging
+import math
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import PurePosixPath
+
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.guard.observations import View
+from haop.model.service import State
+from haop.project import guard_hold
+from haop.system.clock import scaled
+
+_LOG = logging.getLogger(__name__)
+_OTHER_REQUESTS_SECONDS = 0.2  # after the request to one node, for those to the others
+_REQUEST_SECONDS = 1.0  # after a clean exit, for its request: Docker may report that later than the kernel the exit
+_CHECK_SECONDS = 1.0
+_START_SECONDS = 30.0  # after the start of one node, for the others
+_ALIVE = {State.RUNNING, State.PAUSED}
+
+
+class Stops:
+    """Whether the stack is stopped on purpose."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._nodes = [node.name for node in cluster.project.spec.nodes]
+        self._requested: dict[str, float] = {}  # when each node was asked to stop, until it starts again
+        self._is_deciding = False
+        self._is_unrecorded = False  # the disk was too full for the pause
+        self._checked_at, self._started_at = 0.0, math.inf
+
+    def watch(self, until: threading.Event, wake: Callable[[], None]) -> None:
+        """Read Docker's events, until the event is set or Docker stops."""
+        try:
+            for name, is_request in self._cluster.runtime.stop_requests(self._nodes, until):
+                if is_request:
+                    self._is_deciding, self._requested[name] = True, time.monotonic()
+                    self._pause_if_all_stop()
+                else:
+                    self._requested.pop(name, None)
+                    self._cluster.runtime.remember(name)
+                self._is_deciding = False
+                wake()
+        except HaopError:  # other threads report that Docker is away
+            until.wait(_CHECK_SECONDS)
+        finally:
+            self._requested.clear()
+            self._is_deciding = False
+
+    def _pause_if_all_stop(self) -> None:
+        project, runtime = self._cluster.project, self._cluster.runtime
+        if guard_hold.reason(project):  # haop's own commands stop nodes, too
+            return
+        if all(name in self._requested or runtime.state(name).state not in _ALIVE for name in self._nodes):
+            _LOG.info("Docker stops all nodes: the guard waits until they are started again")
+            try:
+                guard_hold.pause(project, None, guard_hold.STOPPED)
+            except OSError:
+                self._is_unrecorded = True
+
+    def is_undecided(self, view: View) -> bool:
+        """Whether the guard must wait a moment: a node was stopped, and the others may be next."""
+        now = time.monotonic()
+        if self._is_deciding or any(now - at < _OTHER_REQUESTS_SECONDS for at in self._requested.copy().values()):
+            return True
+        recent = (node for node in view.nodes.values() if node.exit and now - node.exit.at < _REQUEST_SECONDS)
+        return any(self._has_shut_down(n.name) for n in recent if n.name not in self._requested and not n.fenced)
+
+    def _has_shut_down(self, name: str) -> bool:
+        """A server that is killed leaves its lock file."""
+        with suppress(HaopError):  # nothing here may prevent a failover
+            data = self._cluster.runtime.data
+            return data is not None and not data.has_file(name, PurePosixPath("postmaster.pid"))
+        return False
+
+    def is_recorded(self) -> bool:
+        pause = guard_hold.paused(self._cluster.project)
+        return self._is_unrecorded or (pause is not None and pause.why in {guard_hold.DOWN, guard_hold.STOPPED})
+
+    def is_stopped(self) -> bool:
+        """Whether Docker or `haop down` has stopped the nodes. Ends that pause once they have been started again."""
+        if not self.is_recorded():
+            self._started_at = math.inf
+            return False
+        if (now := time.monotonic()) - self._checked_at > _CHECK_SECONDS:
+            self._checked_at = now
+            with suppress(HaopError), guard_hold.guard_may_act(self._cluster.project) as allowed:
+                if allowed and self._have_started(now):
+                    _LOG.info("the nodes were started again: the guard watches")
+                    self._is_unrecorded = False
+                    if self.is_recorded():
+                        guard_hold.resume(self._cluster.project)
+        return True
+
+    def _have_started(self, now: float) -> bool:
+        states = {name: self._cluster.runtime.state(name) for name in self._nodes}
+        running = {name for name, found in states.items() if found.state in _ALIVE}
+        if not running or running & self._requested.copy().keys():
+            self._started_at = math.inf
+            return False
+        self._started_at = min(self._started_at, now)
+        is_whole = all(name in running or found.fenced for name, found in states.items())
+        return is_whole or now - self._started_at > scaled(_START_SECONDS)

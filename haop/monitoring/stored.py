@@ -1,0 +1,30 @@
+"""Reads what the running notifier has stored, from its container or from the guard's records."""
+
+import json
+from contextlib import suppress
+from typing import Any
+
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.model.config.sections import NOTIFY_URLS
+from haop.model.service import Service
+from haop.monitoring.config import STATE_FILE, USER, addresses_digest, service_name
+
+
+def state(cluster: Cluster) -> Any:
+    """Empty if it cannot be read."""
+    with suppress(HaopError, OSError, ValueError):
+        if name := service_name(cluster.project.spec):
+            return json.loads(
+                cluster.runtime.run_script(
+                    Service(name=name, script="monitoring.sh", user=USER, port=0, listens_on=0), "state"
+                )
+            )
+        return json.loads((cluster.project.records / "guard" / STATE_FILE).read_text(encoding="utf-8"))
+    return {}
+
+
+def current_state(cluster: Cluster) -> Any:
+    """Empty, too, if the notifier has not yet got the addresses of `.env`."""
+    found, urls = state(cluster), cluster.secrets.values.get(NOTIFY_URLS, "").split()
+    return found if found.get("addresses") == addresses_digest(urls) else {}

@@ -1,0 +1,125 @@
+"""The applied copy: the files that `haop up` has taken from the project's folder. Only this copy runs.
+
+Each part of it is a folder with a link `.current` to its present version, so that all its files change at once.
+`templates/compose/apply.sh.j2` writes the same layout into volumes, and into the cluster's home.
+"""
+
+import hashlib
+import json
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TypeAlias
+
+from haop.project import CONFIG, CURRENT, ENV, STATE, Project, placement, records
+from haop.system import package, state_file
+
+Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
+
+TLS = f"{STATE}/tls"
+PACKAGE = "package-digest"
+_AUTHORITY_KEY = f"{TLS}/ca.key"
+_STAGED = "secrets/project.json"  # in STATE
+# Needed by no service, but by `haop join`.
+_KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", f"{STATE}/adopt.json", f"{STATE}/*.before-haop", _AUTHORITY_KEY)
+
+
+def stage(project: Project) -> None:
+    """Take the configuration from the folder. `haop up` or `docker compose up` applies it; no other command does."""
+    patterns = (CONFIG, ENV, f"{TLS}/*.crt", f"{TLS}/*.key", *_KEPT_FOR_JOIN)
+    files = {
+        str(path.relative_to(project.root)): path.read_bytes() for each in patterns for path in project.root.glob(each)
+    }
+    files[placement.FILE] = placement.encoded(project.placement)
+    if project.spec.guard_is_service:  # so that it restarts with a newer haop
+        files[PACKAGE] = package.digest().encode()
+    path, content = project.state / _STAGED, encode(files)
+    if not path.exists() or path.read_bytes() != content:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        state_file.replace(path, content, mode=0o600, durable=False)
+
+
+def staged(project: Project) -> Files:
+    """The files that `stage` has taken; none before its first call."""
+    path = project.state / _STAGED
+    return decode(path.read_bytes()) if path.exists() else {}
+
+
+def for_guard(files: Files) -> Files:
+    """Without those that only `haop join` needs. The guard signs no certificate."""
+    return {name: content for name, content in files.items() if not any(map(Path(name).match, _KEPT_FOR_JOIN))}
+
+
+def restore(root: Path, files: Files, *, only: str = "") -> list[str]:
+    """Write the applied files that a folder lacks, or those below `only`; returns their names.
+
+    `haop.toml` and `ca.crt` come last, so that an interrupted call can be repeated.
+    """
+    names = [name for name in files if name.startswith(only) and name not in {placement.FILE, PACKAGE}]
+    missing = sorted((name for name in names if not (root / name).exists()), key=lambda n: (n == CONFIG, "ca.crt" in n))
+    for name in missing:
+        is_secret = name == ENV or (name.startswith(STATE) and not name.endswith(".crt"))
+        state_file.replace(root / name, files[name], mode=0o600 if is_secret else 0o644)
+    return missing
+
+
+def encode(files: Files) -> bytes:
+    return json.dumps({name: files[name].decode(errors="surrogateescape") for name in sorted(files)}).encode()
+
+
+def decode(content: bytes) -> Files:
+    return {name: text.encode(errors="surrogateescape") for name, text in json.loads(content).items()}
+
+
+def of_folder(folder: Path) -> Files:
+    """The files below a folder."""
+    return {str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
+
+
+def digest(files: Files) -> str:
+    """Identifies names and contents."""
+    hashes = sorted((name, hashlib.sha256(content).digest()) for name, content in files.items())
+    return hashlib.sha256(repr(hashes).encode()).hexdigest()[:32]
+
+
+def version(project: Project) -> str | None:
+    """Changes whenever another configuration is applied; None if there is none."""
+    try:
+        return project.applied.readlink().name
+    except FileNotFoundError:
+        return None
+
+
+def publish_configuration(project: Project) -> None:
+    """Apply the staged configuration of a cluster that has no home."""
+    if project.records == project.state and (files := staged(project)):
+        publish(project.applied.parent, for_guard(files), private=True)
+
+
+def publish(folder: Path, files: Files, *, private: bool = False) -> None:
+    """Make these the current files of a part. Unless `private`, the servers' user can read them."""
+    current, name = folder / CURRENT, f".{digest(files)}"
+    if current.is_symlink() and current.readlink().name == name and current.is_dir():
+        return
+    for each in (folder.parent, folder):
+        each.mkdir(parents=True, exist_ok=True)
+        each.chmod(0o700 if private and each == folder else 0o755)
+    shutil.rmtree(folder / name, ignore_errors=True)
+    for path, content in files.items():
+        state_file.replace(folder / name / path, content, mode=0o600 if private else 0o644)
+    for each in (folder / name, *(path for path in (folder / name).rglob("*") if path.is_dir())):
+        each.chmod(0o755)  # whatever the umask is
+        state_file.sync_folder(each)
+    (link := folder / ".new").unlink(missing_ok=True)
+    link.symlink_to(name)
+    link.replace(current)
+    state_file.sync_folder(folder)
+    for old in [each for each in folder.iterdir() if each.name not in {CURRENT, name}]:
+        shutil.rmtree(old)
+
+
+def delete(project: Project) -> None:
+    """Delete the applied copy of a cluster whose data are deleted. Its records go back into `.haop`."""
+    if project.records != project.state:
+        records.dissolve(project.records, project.state)
+    shutil.rmtree(project.state / records.APPLIED, ignore_errors=True)

@@ -1,0 +1,59 @@
+"""Where a Compose cluster's records and guard are on this machine; `haop.operations.placement` decides it.
+
+By default the records are in the cluster's home, `/var/lib/haop/CLUSTER_ID`, and the guard is a service. The stored
+reasons say why not.
+"""
+
+import json
+import re
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from haop.errors import HaopError
+from haop.system import state_file
+
+HOMES = Path("/var/lib/haop")
+DEFAULT_SOCKET = "/var/run/docker.sock"
+FILE = "placement.json"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Placement:
+    """The differences between this machine and the default."""
+
+    socket: str = DEFAULT_SOCKET  # of Docker
+    no_home: str | None = None  # why the records stay in `.haop`
+    no_service: str | None = None  # why the guard is a process of the host; never None without a home
+
+
+class NotPlaced(HaopError):
+    """The home or the guard's service does not work on this machine; `instead` is a placement without it."""
+
+    def __init__(self, message: str, instead: Placement) -> None:
+        super().__init__(message, hint="haop up does without it")
+        self.instead = instead
+
+
+def home_of(cluster_id: str) -> Path | None:
+    """The home of a cluster; None if its ID cannot be the name of a folder.
+
+    >>> str(home_of("0123abcd")), home_of("../etc")
+    ('/var/lib/haop/0123abcd', None)
+    """
+    return HOMES / cluster_id if re.fullmatch(r"[A-Za-z0-9_-]{1,64}", cluster_id) else None
+
+
+def read(folder: Path) -> Placement:
+    """The placement that is stored in a folder; the default if there is none."""
+    try:
+        return Placement(**json.loads((folder / FILE).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return Placement()
+
+
+def encoded(placement: Placement) -> bytes:
+    return json.dumps(asdict(placement)).encode()
+
+
+def write(folder: Path, placement: Placement) -> None:
+    state_file.replace(folder / FILE, encoded(placement))

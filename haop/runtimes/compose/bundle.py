@@ -1,0 +1,127 @@
+"""Writes what the one-shot service `haop_apply` copies out of the project's folder: see `apply.sh`.
+
+The bundle is a tar file with a folder for each volume. Its checksum is a variable of that service, so Compose creates
+the service again, and runs it, exactly when the bundle has changed.
+"""
+
+import hashlib
+import io
+from collections.abc import Mapping
+from pathlib import Path
+
+from haop.model.service import Service
+from haop.project import Project, applied
+from haop.project.applied import Files
+from haop.system import package, state_file
+
+APPLY = "haop_apply"  # no node can have an underscore in its name
+STACK_VOLUME, PROJECT_VOLUME = "haop_stack", "haop_project"
+PROJECT_FILES = "files.json"  # in PROJECT_VOLUME
+CHECKSUM = "HAOP_BUNDLE"
+CHANGED = ".changed"  # in a volume of secrets; its time is that of their last change
+_SECRETS_SUFFIX = "_secrets"
+_TAR, _VARIABLES = "bundle.tar", "bundle.env"  # in `.haop/secrets`
+
+
+def secrets_volume(service: str) -> str:
+    return f"{service}{_SECRETS_SUFFIX}"
+
+
+def is_applied_volume(name: str) -> bool:
+    """Whether a volume of the stack has a part of the applied copy, and no data."""
+    return name.startswith("haop_") or name.endswith(_SECRETS_SUFFIX)
+
+
+def write(project: Project, services: Mapping[str, Service]) -> str:
+    """Write the secrets of these services, and the bundle with those of all. Returns its checksum."""
+    folder = project.state / "secrets"
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for service in services.values():
+        _write_secrets(folder / service.name, service)
+        for name in service.folders if project.placement.no_home else ():  # else apply.sh creates it
+            (project.state / name).mkdir(exist_ok=True)
+            (project.state / name).chmod(0o755)  # whatever the umask is: the container's user is another one
+    content = _packed(_parts(project))
+    scripts = project.spec.compose.init_scripts
+    checksum = hashlib.sha256(content).hexdigest()
+    variables = {
+        CHECKSUM: checksum,
+        "HAOP_DOCKER_SOCKET": _owner_and_mode(Path(project.placement.socket)),
+        "HAOP_INIT_SCRIPTS": _times(project.root / scripts) if scripts else "",
+    }
+    text = "".join(f"{name}={value}\n" for name, value in variables.items()).encode()
+    for name, wanted in ((_TAR, content), (_VARIABLES, text)):
+        if not (folder / name).exists() or (folder / name).read_bytes() != wanted:
+            state_file.replace(folder / name, wanted, mode=0o600, durable=False)  # it can be written again
+    return checksum
+
+
+def variables(project: Project) -> list[str]:
+    """The variables of the one-shot service, as NAME=value."""
+    return (project.state / "secrets" / _VARIABLES).read_text(encoding="utf-8").splitlines()
+
+
+def _parts(project: Project) -> dict[str, Files]:
+    spec, stack = project.spec, applied.of_folder(project.stack)
+    names = (*(node.name for node in spec.nodes), *spec.sidecars)
+    secrets = {name: applied.of_folder(project.state / "secrets" / name) for name in names}
+    parts = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}
+    if configuration := applied.staged(project):
+        parts[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}
+        parts["home/project"] = applied.for_guard(configuration)
+    for name in spec.guests:  # another Compose project cannot mount volumes that its files do not declare
+        scripts = {path.removeprefix(f"{name}/"): each for path, each in stack.items() if path.startswith(f"{name}/")}
+        parts |= {"home/guest-scripts": scripts, "home/guest-secrets": secrets[name]}
+    return parts
+
+
+def _packed(parts: Mapping[str, Files]) -> bytes:
+    """Without times or owners, so that it changes only with the files."""
+    import tarfile  # noqa: PLC0415 - `haop status` loads this module
+
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
+        for part, files in sorted(parts.items()):
+            # A new CA certificate has the same key, so the old one stays valid, and no service must restart for it.
+            changed = applied.digest({name: content for name, content in files.items() if name != "ca.crt"})
+            entries = {f"{part}.digest": f"{applied.digest(files)} {changed}\n".encode()}
+            entries |= {f"{part}/{name}": content for name, content in sorted(files.items())}
+            for name, content in entries.items():
+                entry = tarfile.TarInfo(name)
+                entry.size = len(content)
+                entry.mode = 0o600 if part == "home/project" else 0o555 if name.endswith(".sh") else 0o444
+                archive.addfile(entry, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+def _owner_and_mode(socket: Path) -> str:
+    """Whoever may use Docker's socket may enter the homes."""
+    try:
+        status = socket.stat()
+    except OSError:
+        return "0:700"
+    return f"{status.st_gid}:{'777' if status.st_mode & 0o002 else '770' if status.st_mode & 0o020 else '700'}"
+
+
+def _times(folder: Path) -> str:
+    """Changes with the files of a folder, which may be too large to read."""
+    files = {path.name: f"{path.lstat().st_size} {path.lstat().st_mtime_ns}".encode() for path in folder.glob("*")}
+    return applied.digest(files)
+
+
+def _write_secrets(folder: Path, service: Service) -> None:
+    """Write one file per secret. Containers of earlier releases mount these files, so they are changed in place."""
+    files = {str(name): text.encode() for name, text in service.secrets.items()}
+    if service.runs_haop:
+        files[package.ARCHIVE] = package.archive()
+    if files:
+        folder.mkdir(mode=0o700, exist_ok=True)
+    for name, content in files.items():
+        path = folder / name
+        if not path.exists() or path.read_bytes() != content:
+            path.touch(mode=0o600)
+            path.chmod(0o600)  # with mode 0444 only root could write to it
+            path.write_bytes(content)
+        path.chmod(0o444)
+    for path in [each for each in folder.glob("*") if each.name not in files]:
+        path.unlink()

@@ -1,0 +1,60 @@
+"""Whether this machine and its Docker engine let a cluster have a home: see `haop.project.placement`."""
+
+import os
+import platform
+import sys
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any
+
+from haop.errors import HaopError
+from haop.project import Project
+from haop.project.placement import DEFAULT_SOCKET, Placement
+
+
+def examine(project: Project) -> Placement:
+    """The best placement. While Docker does not answer, it is the one that the project has."""
+    from haop.docker import engine  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+    if sys.platform != "linux":
+        return _without_home("Docker runs in a virtual machine")
+    try:
+        with closing(engine.connect()) as client, engine.translate_errors("examine Docker"):
+            facts = {**client.info(), "Components": client.version().get("Components", ())}
+        socket = engine.socket_path()
+    except HaopError:
+        return project.placement
+    if not socket:
+        return _without_home("Docker is not reached through a socket")
+    if project.records == project.state:  # a home that exists stays
+        reason = obstacle(facts) or _without_access(Path(socket))
+        if reason or not project.home:
+            return _without_home(reason or "CLUSTER_ID in .env cannot be the name of a folder")
+    with suppress(OSError):
+        if Path(socket).samefile(DEFAULT_SOCKET):
+            return Placement()
+    return Placement(socket=socket)
+
+
+def obstacle(facts: Mapping[str, Any]) -> str | None:
+    """Why containers cannot share a folder and locks with haop's commands, by what `docker info` says."""
+    options = {option.partition(",")[0] for option in facts.get("SecurityOptions") or ()}
+    reasons = {
+        "Docker runs in a virtual machine": facts.get("KernelVersion") != platform.release(),
+        "Docker runs in a user namespace": bool(options & {"name=rootless", "name=userns"}),
+        "Docker is a snap, which cannot write to /var/lib": str(facts.get("DockerRootDir")).startswith("/var/snap/"),
+        "the engine is Podman": any("Podman" in each.get("Name", "") for each in facts["Components"]),
+    }
+    return next((reason for reason, applies in reasons.items() if applies), None)
+
+
+def _without_access(socket: Path) -> str | None:
+    """The homes are open to the socket's group, but know nothing of access control lists."""
+    status = socket.stat()
+    is_member = status.st_gid in {os.getegid(), *os.getgroups()} and status.st_mode & 0o020
+    return None if os.geteuid() == 0 or is_member or status.st_mode & 0o002 else f"you are not in the group of {socket}"
+
+
+def _without_home(reason: str) -> Placement:
+    return Placement(no_home=reason, no_service=reason)
