@@ -18,14 +18,14 @@ from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
-from haop.operations import render, status, up
+from haop.operations import placement, render, status, up
 from haop.operations.init import write_project
 from haop.project import guard_hold, load, locks
 from haop.project.audit import audited
 from haop.runtimes.compose.preflight import check_settings
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
-from haop.system.progress import Progress
+from haop.system.progress import NO_PROGRESS, Progress
 from haop.upgrade import databases
 
 
@@ -46,7 +46,8 @@ def execute(
     state = _write(folder, adoption) if isinstance(adoption, Adoption) else adoption
     if state.released:
         raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
-    cluster = Cluster.of(project := load(folder))
+    cluster = placement.for_up(Cluster.of(load(folder)), progress)
+    project = cluster.project
     with (
         locks.held(project, "adopt"),
         guard_hold.hold(project, "adopt"),
@@ -75,6 +76,7 @@ def execute(
             with progress.step("make statistics") as say:
                 outcome.detail = "; ".join([outcome.detail, *databases.analyse(cluster, say)])
         state.save(folder, done=True)
+        _create(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
     return assessment
 
 
@@ -90,7 +92,7 @@ def _write(folder: Path, adoption: Adoption) -> Record:
         for name in (".env", ".env.example"):
             (folder / name).unlink(missing_ok=True)
     state = Record.of(adoption).save(folder)  # before haop.toml, which makes the folder a project
-    write_project(folder, plan.files(adoption))
+    write_project(folder, plan.files(adoption), adoption.protection)
     return state
 
 

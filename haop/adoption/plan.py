@@ -19,6 +19,7 @@ from haop.docker.containers import Containers
 from haop.docker.volumes import exists
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import node_image
+from haop.operations import init
 from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
 from haop.project import CONFIG, load, rendering
@@ -135,9 +136,20 @@ def _resumed(folder: Path, found: Record, options: AdoptOptions) -> tuple[Path, 
     return folder, found
 
 
+def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption:
+    """The plan, with backups and alerts.
+
+    Raises:
+        Refused: the settings of the old server do not allow them.
+    """
+    adoption = replace(adoption, protection=protection)
+    check_config(files(adoption)[CONFIG])
+    return adoption
+
+
 def files(adoption: Adoption) -> dict[str, str]:
     """The files of the new project."""
-    rendered = rendering.project(adoption.spec)
+    rendered = init.with_protection(rendering.project(adoption.spec), adoption.protection)
     return {**rendered, ".env": rules.with_env_values(rendered[".env"], adoption.environment)}
 
 

@@ -12,6 +12,7 @@ from haop.errors import Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS
+from haop.operations.init import Protection
 from haop.project import STATE
 from haop.system import state_file
 
@@ -232,6 +233,7 @@ class Adoption:
     remarks: tuple[Remark, ...]
     override: Override | None = None  # only for an in-place adoption
     dump: Dump | None = None
+    protection: Protection = field(default_factory=Protection)
 
     @property
     def undo(self) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
 from haop.errors import BadConfiguration
@@ -15,8 +15,9 @@ from haop.model.service import Service, Volume
 from haop.model.settings import ARCHIVE
 from haop.model.values import minutes_or_months
 
-_FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
-_A_FOLDER = "the absolute path of a folder, without quotes and without \\ $ : %"
+FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
+A_FOLDER = "the absolute path of a folder, without quotes and without \\ $ : %"
+DOCKER_DATA = Path("/var/lib/docker")  # its default; with another one, haop does not notice a shared disk
 _HOST = re.compile(r"[a-z][a-z0-9-]*")
 _SECRETS = "/dev/shm/haop"  # noqa: S108 - the container's own memory; its script makes the folder
 _DAY = 24 * 3600.0
@@ -68,7 +69,7 @@ class Archive(Sidecar):
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
         made = cls(
-            repository=table.folder("repository", _FOLDER, _A_FOLDER, on_host=True) or "",
+            repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
             times=table.times_of_day("times", "03:00"),
             full_seconds=table.duration("full_every", 7 * _DAY),

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from haop.backup.config import Archive
+from haop.backup.config import DOCKER_DATA, Archive
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import HaopError
@@ -117,10 +117,7 @@ def _shares_disk(cluster: Cluster, repository: str) -> bool:
     """Whether the repository is on the same device as a node's data."""
     spec, runtime = cluster.project.spec, cluster.runtime
     if not spec.hosts:
-        # Docker's default data root; with another one, this finds nothing.
-        return _same_device(
-            repository, Path("/var/lib/docker") if spec.deployment.in_containers else cluster.project.state
-        )
+        return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.state)
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(Archive.name)]
     with suppress(HaopError):  # a container may be stopped
         wanted = {Archive.name: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}

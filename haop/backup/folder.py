@@ -1,10 +1,11 @@
 """Preflight checks of the repository's folder."""
 
+import os
 import shlex
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
-from haop.backup.config import Archive
+from haop.backup.config import A_FOLDER, DOCKER_DATA, FOLDER, Archive
 from haop.cluster import Cluster
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.sections import layout
@@ -59,6 +60,39 @@ def check(cluster: Cluster, *, restoring: bool = False) -> None:
             raise Refused(f"backup.repository: {folder} has other files, such as {unexpected[0]}", hint=hint)
     elif not restoring and _is_empty(cluster):
         raise _lost_cluster_error(archive)
+
+
+def check_new(base: Path, name: str, project: Path) -> Path:
+    """The folder that `--backup` names, if it can become the repository of a new project. It need not exist.
+
+    Raises:
+        Refused: the hint names the fix.
+    """
+    try:
+        folder = (base / Path(name).expanduser()).resolve()
+        is_file, entries = folder.is_file(), sorted(each.name for each in folder.glob("*"))
+    except (OSError, RuntimeError, ValueError) as error:
+        raise Refused(f"--backup: cannot read {name}", hint="choose another folder") from error
+    if is_file or not FOLDER.fullmatch(str(folder)):
+        raise Refused(f"--backup: expected {A_FOLDER}, not {str(folder)!r}", hint="choose another folder")
+    if folder == project or folder in project.parents or project in folder.parents:
+        raise Refused(f"--backup: {folder} shares a folder with the project", hint="choose one elsewhere")
+    if folder.is_dir() and has_backups(folder):
+        hint = "choose an empty one; to restore them, name it under [backup] in haop.toml: haop up --from-backup"
+        raise Refused(f"--backup: {folder} has the backups of another cluster, or cannot be read", hint=hint)
+    if unexpected := [*filter(_is_unexpected, entries)]:
+        hint = f"the backups need a folder of their own, such as {folder / project.name}"
+        raise Refused(f"--backup: {folder} has other files, such as {unexpected[0]}", hint=hint)
+    return folder
+
+
+def is_on_disk_of_new_cluster(folder: Path, project: Path) -> bool:
+    """Whether a folder is on the disk of Docker's volumes, or without Docker on that of the project."""
+
+    def device(path: Path) -> int:
+        return next(each.stat().st_dev for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110
+
+    return device(folder) == device(DOCKER_DATA if DOCKER_DATA.is_dir() else project)
 
 
 def _is_unexpected(name: str) -> bool:

@@ -75,6 +75,10 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
         except Refused:
             locks.require_not_running(project, "adopt", "adopt --undo")
             raise
+    if project.is_home_foreign:
+        raise Refused(
+            f"the cluster's records in {project.home} belong to another user", hint="take them over: haop join"
+        )
     if changing:
         ctx.with_resource(locks.held(project, changing))
         if ctx.info_name not in {"upgrade", "down"}:
@@ -113,7 +117,7 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, applied: bool = F
     become_owner(root, (root / project.CONFIG).resolve())
     if applied:
         return project.load_applied(root) or project.load(root)
-    if ctx.command_path.partition(" ")[2] not in _WORK_FROM_APPLIED:
+    if ctx.command_path.partition(" ")[2] not in _WORK_FROM_APPLIED or ctx.params.get("fix"):
         return project.load(root)
     try:
         loaded = project.load(root)

@@ -31,6 +31,13 @@ def internal(containers: Containers) -> set[str]:
         return {c["Labels"][_SERVICE] for c in containers.client.containers(all=True, filters={"label": labels})}
 
 
+def projects_with(containers: Containers, volume: str) -> set[str]:
+    """The projects of all clusters that have a volume of this name."""
+    with translate_errors("list volumes"):
+        found = containers.client.volumes(filters={"label": [f"{_VOLUME}={volume}", "io.haop.id"]})["Volumes"] or []
+    return {each["Labels"][_PROJECT] for each in found}
+
+
 def volumes(containers: Containers) -> frozenset[tuple[str, str]]:
     """The volumes of this cluster, each with the time of its creation."""
     with translate_errors("list volumes"):

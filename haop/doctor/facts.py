@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from haop.backup.repository import Health
 from haop.cluster.trends import History
 from haop.doctor.gather_hosts import Rules
 from haop.model.config.spec import ClusterSpec
@@ -14,6 +15,8 @@ from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
 from haop.operations.status import Assessment
 from haop.project import Secrets
+
+ALERT = "alert"  # among the proofs: any drill of an alert
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +50,18 @@ class ProjectFacts:
     refusal: tuple[str, str] | Gap | None  # why `haop up` would refuse, and the hint
     variables: tuple[Finding, ...] = ()  # values of `.env` that look like a variable
     salvage_bytes: int = 0
+    inside: tuple[str, ...] = ()  # what the running cluster needs of the folder
     log_bytes: Mapping[str, int] = field(default_factory=dict)  # of each local node, the size of its current log file
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProtectionFacts:
+    """What protects the cluster. An obstacle is a reason, with the next step."""
+
+    boot: tuple[str, str] | None = None  # why Docker or the guard would not start at boot
+    backups: Health | Gap = field(default_factory=lambda: Gap("not examined"))
+    notifier: tuple[str, str] | None = ("not examined", "haop status")  # why no message would be sent
+    proofs: Mapping[str, datetime] = field(default_factory=dict)  # by drill: when it has last passed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +86,7 @@ class Facts:
     orphans: tuple[str, ...] | Gap = ()  # nodes and services that haop.toml no longer names
     unreplicated: tuple[Finding, ...] = ()  # what a promotion would leave behind
     history: History = field(default_factory=lambda: History((), 0.0))  # of the disks
+    protection: ProtectionFacts = field(default_factory=ProtectionFacts)
 
     @property
     def status(self) -> ClusterStatus | None:

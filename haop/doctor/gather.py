@@ -10,7 +10,7 @@ from functools import partial
 from typing import TypeAlias, TypeVar
 
 from haop.cluster import Cluster, certificate_expiry, trends
-from haop.doctor import gather_hosts, gather_project
+from haop.doctor import gather_hosts, gather_project, gather_protection
 from haop.doctor.facts import Facts
 from haop.doctor.gather_project import passwords
 from haop.errors import HaopError, Refused
@@ -68,6 +68,7 @@ def gather(project: Project) -> Facts:
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
         unreplicated=_unreplicated(cluster, assessment),
         history=trends.read(project),
+        protection=gather_protection.examine(project, cluster),
     )
 
 

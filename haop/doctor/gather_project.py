@@ -15,6 +15,7 @@ from haop.features import sidecar_kinds
 from haop.model.finding import Gap
 from haop.operations import render, salvage
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
+from haop.runtimes.compose import bundle
 from haop.runtimes.local import preflight
 from haop.system import privileges
 from haop.system.programs import run
@@ -45,6 +46,7 @@ def examine(
         git=_git(project),
         refusal=refusal,
         variables=project.unexpanded_variables(),
+        inside=tuple(_inside(project)),
         salvage_bytes=salvage.size(project),
         log_bytes=dict(_as_server_user(project, lambda: _logs(project))),
     )
@@ -62,6 +64,19 @@ def passwords(secrets: Secrets) -> tuple[str, ...]:
         *(value for key, value in secrets.values.items() if key.startswith("ROLE_") and key.endswith("_PASSWORD")),
     )
     return tuple(password for password in candidates if len(password) >= 8)
+
+
+def _inside(project: Project) -> Iterator[str]:
+    spec = project.spec
+    if not spec.deployment.in_containers:
+        yield f"the data of all nodes ({STATE}/local)"
+    elif project.placement.no_home and spec.guard.enabled:
+        yield f"the guard's records and configuration ({STATE}), because {project.placement.no_home}"
+    places = [(f"the data of {name}", volume) for name, volume in spec.adopted.items()]
+    places += [("the backups", str(each.wal.parent)) for each in spec.sidecars.values() if each.wal and not spec.hosts]
+    for what, path in places:
+        if path.startswith("/") and Path(path).resolve().is_relative_to(project.root):
+            yield f"{what} ({path})"
 
 
 def _logs(project: Project) -> Iterator[tuple[str, int]]:
@@ -124,15 +139,16 @@ def _leaks(project: Project, passwords: tuple[str, ...]) -> Iterator[str]:
 def _stack(cluster: Cluster) -> StackFacts | Gap:
     """Compare stack/ without creating certificates or secrets."""
     project, is_mounted = cluster.project, cluster.project.spec.runtime == "compose"
+    if project.is_applied:
+        return Gap(f"stack/ cannot be compared while {CONFIG} or {ENV} cannot be used")
     try:
         if is_mounted and not has_certificates(project):
             return StackFacts(mounts_missing=True)
         changes = render.compare(project, cluster.stack())
         edited = render.edited(project, changes)
-        files = [project.state / "secrets" / s.name / p for s in cluster.services().values() for p in s.secrets]
     except (HaopError, OSError, UnicodeDecodeError) as problem:
         return Gap(f"stack/ cannot be compared: {problem}", failed=True)
-    missing = is_mounted and not all(path.exists() for path in files)
+    missing = is_mounted and not bundle.is_written(project)
     return StackFacts(stale=tuple(n for n in changes.diffs if n not in edited), edited=edited, mounts_missing=missing)
 
 

@@ -1,18 +1,23 @@
 """Sets up a primary: haop's roles, the application's database, and a changed password of the superuser."""
 
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from itertools import product
 
 from haop.engines.nodes import Nodes
-from haop.errors import ConnectionFailed
+from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.status import FULL, Unreachable, no_primary_error
 from haop.postgres import replication, roles
-from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.project import Project, Secrets
 from haop.project.audit import record
 from haop.project.records import KNOWN_PASSWORD
 from haop.system import state_file
+from haop.system.waiting import wait_until
+
+_WRONG_PASSWORD = "28P01"  # noqa: S105 - a SQLSTATE
+_RELOAD_SECONDS = 5.0
 
 
 def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
@@ -80,26 +85,55 @@ def connect_to_primary(nodes: Nodes, primary: str) -> AbstractContextManager[Bou
 
 
 def restore_access(nodes: Nodes) -> bool:
-    """If the primary rejects the superuser's password of `.env`, set it with a previous one. Returns whether it did.
+    """If the primary rejects the superuser's password of `.env`, set it. Returns whether it did.
 
-    Standbys get it by replication; to connect, they may need the other passwords first.
+    haop logs in with a previous password; on Compose else with a certificate. Standbys get the password by
+    replication; to connect, they may need the other passwords first.
     """
     wanted, admin = nodes.secrets.postgres_password, nodes.accounts.admin
     known = [password for password in _known_passwords(nodes.project) if password != wanted]
-    if not known:
+    if not (known or nodes.spec.deployment.has_service_network):
         return False
-    refusing = [node for node in nodes.observe().nodes if isinstance(node, Unreachable)]
-    for node, password in product(refusing, known):
-        if node.refuses and node.code != FULL:
-            try:
-                with connected(node.endpoint, replace(admin, password=password)) as connection:
-                    if not replication.in_recovery(connection):
-                        _remember(nodes.project, wanted, *known)  # if haop is killed here, one of them is valid
-                        roles.ensure_passwords(connection, {admin.user: wanted})
-                        record(nodes.project, "change passwords", admin.user)
-                        return True
-            except ConnectionFailed:
-                continue
+    observed = nodes.observe()
+    refusing = [node for node in observed.nodes if isinstance(node, Unreachable) and node.refuses and node.code != FULL]
+    if any(_set_password(nodes, node, replace(admin, password=each), known) for node, each in product(refusing, known)):
+        return True
+    is_locked_out = not observed.primaries and any(node.code == _WRONG_PASSWORD for node in refusing)
+    return is_locked_out and _reset_password(nodes, refusing)
+
+
+def _set_password(nodes: Nodes, node: Unreachable, login: Login, known: Sequence[str] = ()) -> bool:
+    """False if the node rejects the login, or is a standby."""
+    wanted = nodes.secrets.postgres_password
+    with suppress(ConnectionFailed), connected(node.endpoint, login) as connection:
+        if not replication.in_recovery(connection):
+            _remember(nodes.project, wanted, *known)  # if haop is killed here, one of them is valid
+            connection.execute("SET synchronous_commit = local")  # the standbys may be locked out, too
+            roles.ensure_passwords(connection, {login.user: wanted})
+            record(nodes.project, "change passwords", login.user)
+            return True
+    return False
+
+
+def _reset_password(nodes: Nodes, refusing: Sequence[Unreachable]) -> bool:
+    """Whoever may change the nodes' files, and has the key of their authority, needs no password."""
+    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
+
+    admin, tls = nodes.accounts.admin, nodes.project.tls
+    if not (nodes.spec.deployment.has_service_network and (tls / "ca.key").exists()):
+        return False
+    login = replace(admin, database="template1", certificate=tls / f"{admin.user}.crt")
+    with ExitStack() as undo, suppress(DeadlineExceeded):
+        for suffix in (".crt", ".key"):
+            undo.callback((tls / f"{admin.user}{suffix}").unlink, missing_ok=True)
+        certificates.issue_client(tls, admin.user)
+        return undo.enter_context(
+            nodes.runtime.first_in_hba(f"hostssl template1 {admin.user} all cert")
+        ) and wait_until(
+            lambda: any(_set_password(nodes, node, login) for node in refusing),
+            deadline=_RELOAD_SECONDS,
+            waiting_for="the primary to accept the certificate",
+        )
     return False
 
 

@@ -149,7 +149,9 @@ class Guard:
         self._checked_at = now
         if self._is_service:
             own_container.beat(process.STALLED_SECONDS)
-            if applied.version(self._cluster.project) != self._version:
+            if applied.version(self._cluster.project) != self._version or own_container.has_new_owner(
+                self._cluster.project
+            ):
                 _LOG.info("another configuration was applied: the guard restarts")
                 return False
         if (self._cluster.project.source / CONFIG).exists():

@@ -17,6 +17,11 @@ def is_service(project: Project) -> bool:
     return project.root == project.home
 
 
+def has_new_owner(project: Project) -> bool:
+    """Whether another user has taken the home over, who could not change the records of this guard."""
+    return project.root.stat().st_uid != os.geteuid()
+
+
 def beat(seconds: float) -> None:
     """Tell the health check that the guard hangs, unless it calls this again within so many seconds."""
     with suppress(OSError):

@@ -53,7 +53,7 @@ class MonitoringFeature(Feature):
     def warnings(self, cluster: Cluster) -> Iterator[Finding]:
         """Wait until a notifier that has just been started has read its addresses."""
         spec = cluster.project.spec
-        if (spec.notify or service_name(spec)) and not _obstacle(cluster):
+        if (spec.notify or service_name(spec)) and not obstacle(cluster):
             with suppress(DeadlineExceeded):  # then a finding says that it does not run
                 state = wait_until(
                     lambda: stored.current_state(cluster),
@@ -66,8 +66,8 @@ class MonitoringFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Whether the notifications that haop.toml asks for can be sent."""
         spec = cluster.project.spec
-        if obstacle := _obstacle(cluster):
-            yield Finding(code="nobody-told", severity=Severity.INFO, message=obstacle[0], hint=obstacle[1])
+        if found := obstacle(cluster):
+            yield Finding(code="nobody-told", severity=Severity.INFO, message=found[0], hint=found[1])
         elif spec.notify or service_name(spec):
             yield from _unreachable(stored.current_state(cluster))
 
@@ -75,7 +75,8 @@ class MonitoringFeature(Feature):
 FEATURE = MonitoringFeature()
 
 
-def _obstacle(cluster: Cluster) -> tuple[str, str] | None:
+def obstacle(cluster: Cluster) -> tuple[str, str] | None:
+    """Why the notifier that haop.toml asks for cannot even begin, and what to do."""
     spec, urls = cluster.project.spec, cluster.secrets.values.get(NOTIFY_URLS, "").split()
     needs_apprise = spec.notify and not service_name(spec) and not all(url.startswith(PROGRAM) for url in urls)
     if (spec.notify or service_name(spec)) and not urls:

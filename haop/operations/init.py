@@ -1,33 +1,41 @@
-"""`haop init` and `haop join`: create a project folder from the templates, or complete a copy of one."""
+"""`haop init`: create a project folder from the templates."""
 
 import os
 import re
+import shlex
 import tomllib
+from collections.abc import Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from haop.cluster import Cluster
-from haop.engines import primary_setup
 from haop.errors import HaopError, Refused
 from haop.features import sidecar_kinds
 from haop.model.config.deployment import DEPLOYMENTS, HOSTS
 from haop.model.config.endpoint import PORT, ProxySpec
 from haop.model.config.hosts import LOCAL_DOCKER, NO_HOSTS, HostSpec, HostsSpec, parse_hosts
+from haop.model.config.sections import NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
 from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
 from haop.operations import render, sizing
 from haop.postgres.binaries import INSTALL_WHEEL, installations
-from haop.project import CONFIG, ENV, STATE, Project, certificates, load, rendering
-from haop.project.audit import record
-from haop.runtimes.hosts import shared_files, ssh
-from haop.runtimes.hosts.runtime import HostsRuntime
-from haop.runtimes.hosts.stack import HostStack
+from haop.project import CONFIG, ENV, STATE, Project, config_file, load, rendering
+from haop.runtimes.hosts import ssh
 from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
 from haop.system.clock import SYSTEM_CLOCK
+
+
+@dataclass(frozen=True, slots=True)
+class Protection:
+    """The backups and alerts of a new project."""
+
+    backup: str | None = None  # the repository
+    is_same_disk: bool = False  # as the database's; the operator has been told
+    alerts: str | None = field(default=None, repr=False)  # addresses
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +52,7 @@ class InitOptions:
     first_port: int | None = None
     bindir: str | None = None
     hosts: tuple[str, ...] = ()  # as `parse_hosts` reads them
+    protection: Protection = field(default_factory=Protection)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,49 +88,38 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     wanted = options.runtime or fixed
     chosen = None if wanted else _choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
-    project = write_project(folder, rendering.project(spec, sizing.measure(spec, folder)))
+    files = with_protection(rendering.project(spec, sizing.measure(spec, folder)), options.protection)
+    project = write_project(folder, files, Protection() if spec.hosts else options.protection)
     project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes")
     render.refresh(Cluster.of(project))
-    return InitResult(project, created=True, runtime_reason=chosen.reason if chosen else None)
+    return InitResult(load(folder), created=True, runtime_reason=chosen.reason if chosen else None)
 
 
-def join(project: Project) -> str:
-    """Fetch `.env` and the cluster's CA from the host with the newest copy, and admit this machine in pg_hba.conf.
-
-    Returns:
-        The name of that host.
-
-    Raises:
-        Refused: the project already has a `.env`, or its cluster has no hosts.
-        HaopError: no host has these files; the message has the reason for each host.
-    """
-    if not (hosts := project.spec.hosts):
-        raise Refused("this cluster runs on one machine", hint=f"copy {ENV} and .haop from its folder there")
-    if (project.root / ENV).exists():
-        raise Refused(f"{project.root} has its {ENV} already", hint="to read that of the cluster, move it away")
-    found, reasons = {}, []
-    for node in project.spec.nodes:
-        host = hosts.host(project.spec.host_of(node.name))
-        try:
-            if shared := shared_files.fetch(HostStack(project, None, host), node.name):
-                found[host.name] = shared
-            else:
-                reasons.append(f"{host.name} has no container of {node.name}")
-        except HaopError as error:
-            reasons.append(error.message)
-    if not found:
-        raise HaopError("; ".join(dict.fromkeys(reasons)), hint=f"copy {ENV} and .haop/tls from the folder of haop up")
-    newest = max(found, key=lambda name: found[name].version)
-    shared_files.write(project, found[newest])
-    primary_setup.remember(project, project.secrets())
-    certificates.issue(project.tls, "haop", "127.0.0.1")
-    HostsRuntime(project, project.secrets().cluster_id).admit()
-    record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")
-    return newest
+def with_protection(files: Mapping[str, str], protection: Protection) -> dict[str, str]:
+    """The files of a new project, with backups and alerts turned on."""
+    config, env = files[CONFIG], files[ENV]
+    if protection.backup:
+        accepted = {"accept_same_disk": True} if protection.is_same_disk else {}
+        config = config_file.with_table(config, "backup", {"repository": protection.backup, **accepted})
+    if protection.alerts:
+        config = config_file.with_table(config, "notify", {})
+        escaped = protection.alerts.replace("\\", "\\\\").replace("'", "\\'")
+        env += f"{NOTIFY_URLS}='{escaped}'\n"
+    return {**files, CONFIG: config, ENV: env}
 
 
-def write_project(folder: Path, files: dict[str, str]) -> Project:
-    """Write the files of a new project, all or none.
+def _create_backup_folder(protection: Protection) -> None:
+    """Raises `Refused` if it cannot be created."""
+    try:
+        if protection.backup:
+            Path(protection.backup).mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        hint = f"create it first: sudo mkdir -p {shlex.quote(str(protection.backup))}"
+        raise Refused(f"cannot create {protection.backup}: {error.strerror}", hint=hint) from error
+
+
+def write_project(folder: Path, files: dict[str, str], protection: Protection | None = None) -> Project:
+    """Write the files of a new project, all or none; create the folder of its backups.
 
     Raises:
         Refused: their content is invalid, the folder cannot be written, or it already has files with these names.
@@ -131,6 +129,7 @@ def write_project(folder: Path, files: dict[str, str]) -> Project:
     if taken := [name for name in (*files, "stack") if (folder / name).exists() and name != ".gitignore"]:
         hint = "move it away, or choose another folder; haop does not overwrite it"
         raise Refused(f"{folder} already has a {taken[0]}, but no {CONFIG}", hint=hint)
+    _create_backup_folder(protection or Protection())
     missing = [path for path in (folder, *folder.parents) if not path.exists()]
     try:
         folder.mkdir(parents=True, exist_ok=True)

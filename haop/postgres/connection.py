@@ -120,10 +120,14 @@ class Login:
     ca: Path | None = None
     session: Mapping[str, str] = field(default_factory=dict)  # for haop's own sessions; the application's has none
     pooled: bool = False  # through PgBouncer
+    certificate: Path | None = None  # in place of the password; its key is beside it
 
     def parameters(self) -> dict[str, Any]:
         """The libpq parameters, without host and port."""
         verification = authentication.verification_parameters(str(self.ca) if self.ca else None, pooled=self.pooled)
+        if self.certificate:
+            own = {"sslcert": str(self.certificate), "sslkey": str(self.certificate.with_suffix(".key"))}
+            verification = {**verification, "channel_binding": "disable", **own}  # it is a part of SCRAM
         return {
             "user": self.user,
             "password": self.password,

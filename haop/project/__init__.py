@@ -4,6 +4,7 @@ Begin here, with `load` and `Project`. The other modules manage the records and 
 """
 
 import getpass
+import io
 import os
 import re
 import shlex
@@ -128,6 +129,13 @@ class Project:
     def records(self) -> Path:
         """The folder of what commands share with the guard: locks, the audit trail, drills, the applied copy."""
         return _records(self.root, self.home)
+
+    @property
+    def is_home_foreign(self) -> bool:
+        """Whether the home belongs to another user, so that this one would not share the guard's locks."""
+        if not (self.home and os.path.isdir(self.home)):  # noqa: PTH112 - it never raises
+            return False
+        return not os.access(self.home, os.W_OK, effective_ids=True)
 
     @property
     def applied(self) -> Path:
@@ -275,12 +283,18 @@ def _records(root: Path, home: Path | None) -> Path:
 
 def _home(root: Path) -> Path | None:
     """The home that `.env` names; without that file, the one to which `.haop` has links."""
+    with suppress(OSError):
+        if found := cluster_id((root / ENV).read_bytes()):
+            return placements.home_of(found)
+    return records.linked_home(root / STATE)
+
+
+def cluster_id(env: bytes) -> str | None:
+    """The ID in the content of a `.env`."""
     import dotenv  # noqa: PLC0415 - only a Compose cluster needs it
 
-    with suppress(OSError, UnicodeDecodeError):
-        if cluster_id := dotenv.dotenv_values(root / ENV, interpolate=False, encoding="utf-8-sig").get("CLUSTER_ID"):
-            return placements.home_of(cluster_id)
-    return records.linked_home(root / STATE)
+    text = io.StringIO(env.decode("utf-8-sig", errors="replace"))
+    return dotenv.dotenv_values(stream=text, interpolate=False).get("CLUSTER_ID")
 
 
 def _drill_time(report: Path) -> datetime | None:

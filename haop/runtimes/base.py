@@ -204,6 +204,10 @@ class Runtime(Protocol):
         """The files of the project's folder as `haop up` has last applied them, by their paths; none if unknown."""
         return {}
 
+    def first_in_hba(self, line: str) -> AbstractContextManager[bool]:
+        """Let running nodes use this rule before those of `pg_hba.conf` while the context is open, if they can."""
+        return nullcontext(enter_result=False)
+
     def remember(self, name: str) -> None:
         """For the guard: note what it needs to create a service again if that is removed."""
         return

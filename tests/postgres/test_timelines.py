@@ -1,5 +1,6 @@
 """A promotion never reuses a timeline ID, and timelines are compared by their history, not by their ID."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -41,9 +42,11 @@ def test_standby_that_missed_failover_gets_unused_timeline_id(folder: Path, runt
         support.sql(cluster, "db2", f"INSERT INTO paid SELECT generate_series(1, {ROWS})")
         cluster.runtime.kill("db2")
         assert (
-            Promotions(folder / "none", support.streaming(cluster).data, ["db1", "db2"]).highest_timeline(
-                cluster.engine.observe()
-            )
+            Promotions(
+                replace(cluster.project, root=folder / "none", home=None),
+                support.streaming(cluster).data,
+                ["db1", "db2"],
+            ).highest_timeline(cluster.engine.observe())
             == 2
         )
         support.run_shell_on_node(cluster, "db2", HIDE)

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from haop.cli.commands import protection_options
+from haop.cli.commands.protection_options import BackupOption
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, confirm, folder, open_cluster
 from haop.errors import Refused
 
@@ -40,6 +42,7 @@ def adopt(
     image: Annotated[
         str | None, typer.Option(help="For 14 and older: the cluster's image; default: the official one.")
     ] = None,
+    backup: BackupOption = None,
     undo: Annotated[bool, typer.Option("--undo", help="Give back the single container.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -53,7 +56,7 @@ def adopt(
 
     The volume becomes that of db1: no data are copied or deleted. Shows the plan and asks first. If it is interrupted,
     run the same command again to continue. If the container cannot be adopted, haop lists every reason and exits with
-    code 2.
+    code 2. On a terminal, and without --yes, it also asks for a folder for backups and an address for alerts.
 
     PostgreSQL 9.6 to 14 is copied into a newer version, by a dump. haop rehearses that first, also with --dry-run, and
     says how long the database will be unavailable. The old volume is only read; --undo returns to it, without the
@@ -62,13 +65,14 @@ def adopt(
     \b
     Examples:
       haop adopt db --dry-run
+      haop adopt db --backup /mnt/backups/shop
       haop adopt db --nodes 3
       haop adopt db --postgres 17
       haop adopt shop-db-1 ha --yes --json
       haop adopt --undo
     """
     if undo:
-        if directory or name or first_port or database or passfile or postgres or image:
+        if directory or name or first_port or database or passfile or postgres or image or backup:
             raise Refused("--undo takes no folder and no settings", hint="in the project's folder: haop adopt --undo")
         _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
         return
@@ -92,6 +96,9 @@ def adopt(
         passwords=passwords,
     )
     root, plan = planning.plan(container, folder(ctx), directory, options, Steps())
+    if isinstance(plan, Adoption):
+        protection = protection_options.choose(backup, folder(ctx), root, may_ask=not (yes or dry_run or as_json))
+        plan = planning.with_protection(plan, protection)
     if not as_json:
         for line in _plan_lines(plan) if isinstance(plan, Adoption) else _resume_lines(plan):
             OUT.print(line, soft_wrap=True)

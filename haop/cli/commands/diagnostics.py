@@ -105,6 +105,10 @@ def doctor(
 ) -> None:
     """Find problems, and explain how to fix them.
 
+    It begins with five lines: whether the cluster survives a crashed server, a reboot, a dropped table and a lost
+    machine, and whether it sends a message. Each says yes, with the last drill that proved it, or no, with the next
+    step. They do not change the exit code.
+
     Checks project, machine, servers and containers. Changes nothing without --fix. Also works while the cluster is
     down: checks that cannot run are listed as not examined, with the reason, and never count as passed. Over several
     hosts it also prints the firewall rules that each host needs.

@@ -1,12 +1,15 @@
 """init, join, render: write the project's files."""
 
+import os
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from haop.cli.options import JsonOption, become_owner, folder, load_project, open_cluster, warn_of_variables
+from haop.cli.commands import protection_options
+from haop.cli.commands.protection_options import BackupOption
+from haop.cli.options import JsonOption, become_owner, folder, open_cluster, warn_of_variables
 from haop.model.versions import POSTGRES_VERSIONS
 
 if TYPE_CHECKING:
@@ -63,14 +66,17 @@ def init(
     pg_bindir: Annotated[
         Path | None, typer.Option(help="Folder of PostgreSQL's programs (or HAOP_PG_BINDIR); default: detected.")
     ] = None,
+    backup: BackupOption = None,
 ) -> None:
     """Create a project folder for a cluster. Overwrites nothing.
 
-    Writes haop.toml, .env with random passwords, .gitignore and stack/.
+    Writes haop.toml, .env with random passwords, .gitignore and stack/. On a terminal it asks for a folder for backups,
+    and for an address for alerts, which goes into .env.
 
     \b
     Examples:
       haop init shop
+      haop init shop --backup /mnt/backups/shop
       haop init shop --nodes 3 --durability sync --first-port 6000
       haop init shop --runtime local
       haop init shop --engine patroni --nodes 3 --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
@@ -78,8 +84,16 @@ def init(
     """
     from haop.cli.output.console import OUT
     from haop.operations.init import InitOptions, initialise
+    from haop.project import CONFIG
 
+    root = (folder(ctx) / directory).resolve()
+    become_owner(root)
+    is_new = not os.path.exists(root / CONFIG)  # noqa: PTH110 - any length
+    protection = protection_options.choose(
+        backup if is_new else None, folder(ctx), root, may_ask=is_new, is_remote=bool(host)
+    )
     options = InitOptions(
+        protection=protection,
         name=name,
         nodes=nodes,
         postgres=postgres,
@@ -91,8 +105,6 @@ def init(
         bindir=str(pg_bindir.resolve()) if pg_bindir else None,
         hosts=tuple(host or ()),
     )
-    root = (folder(ctx) / directory).resolve()
-    become_owner(root)
     result = initialise(root, options)
     if not result.created:
         OUT.print(f"{result.project.root} is already a project; nothing changed")
@@ -101,21 +113,40 @@ def init(
     OUT.print("settings: haop.toml; passwords: .env; next: " + _next_command(directory))
 
 
-def join(ctx: typer.Context) -> None:
-    """Take over a cluster over several hosts on another machine.
+def join(
+    ctx: typer.Context,
+    directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="Project folder; default: current.")] = Path(),
+    name: Annotated[str | None, typer.Option(help="Name of the cluster, if this machine has several.")] = None,
+) -> None:
+    """Write a lost project folder again, or take over a cluster on another machine. Overwrites nothing.
 
-    Run it in a copy of the project folder, as git has it. It reads what git does not hold, .env and the keys of the
-    cluster's authority, over ssh from one of the hosts, and admits this machine's address in pg_hba.conf.
+    On one machine it writes the files that the folder lacks, as the last haop up has applied them: haop.toml, .env,
+    the certificates and stack/. With Docker Compose the whole folder may be lost; if the current one has other files,
+    the project gets a sub-folder with the cluster's name.
+
+    Over several hosts, run it in a copy of the project folder, as git has it. It reads what git does not hold, .env and
+    the keys of the cluster's authority, over ssh from one of the hosts, and admits this machine's address in
+    pg_hba.conf.
 
     \b
     Examples:
       haop join
+      haop join /srv/shop --name shop
     """
     from haop.cli.output.console import OUT
-    from haop.operations.init import join
+    from haop.operations.join import join
+    from haop.operations.render import summary
 
-    host = join(load_project(ctx))
-    OUT.print(f"read .env and the cluster's authority from {host}; next: haop status")
+    start = (folder(ctx) / directory).resolve()
+    become_owner(start)
+    done = join(start, name)
+    if done.host:
+        OUT.print(f"read .env and the cluster's authority from {done.host}; next: haop status")
+        return
+    root = done.project.root
+    files = f"wrote {summary(done.written)}" if done.written else "no file was missing"
+    step = "" if root == folder(ctx).resolve() else f"cd {quote(str(root))} && "
+    OUT.print(f"{root}: cluster '{done.project.spec.name}', {files}; next: {step}haop status", soft_wrap=True)
 
 
 def render(

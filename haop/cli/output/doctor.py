@@ -10,6 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from haop.cli.output.status import STYLES, findings_document
+from haop.doctor import protection
 from haop.doctor.examination import Examination, FixResult
 from haop.model.diagnosis import CheckOutcome, Diagnosis
 from haop.model.finding import Finding, Gap, Severity
@@ -27,7 +28,7 @@ def exit_code(examination: Examination) -> int:
 
 
 def report(examination: Examination) -> RenderableType:
-    """The findings, worst first; the counts; why some checks could not run."""
+    """What the cluster survives; the findings, worst first; the counts; why some checks could not run."""
     why = {diagnosis.code: diagnosis.why for diagnosis in examination.diagnoses}
     width = max((len(finding.code) for finding in examination.findings), default=0)
     table = Table.grid(padding=(0, 1))
@@ -35,7 +36,13 @@ def report(examination: Examination) -> RenderableType:
         details = _finding(finding, why.pop(finding.code, None), width)
         table.add_row(Text(str(finding.severity), STYLES[finding.severity]), details)
     findings = [table] if examination.findings else []
-    return Group(*findings, _summary(examination), *_gaps(examination))
+    return Group(
+        *map(_answer, protection.answers(examination.facts)),
+        Text(),
+        *findings,
+        _summary(examination),
+        *_gaps(examination),
+    )
 
 
 def firewall(examination: Examination) -> Iterator[str]:
@@ -59,6 +66,7 @@ def document(examination: Examination, done: Sequence[FixResult]) -> dict[str, A
         "schema": "haop.doctor/1",
         "cluster": examination.facts.spec.name,
         "health": str(examination.health) if examination.health else None,
+        "protection": {each.key: _answer_document(each) for each in protection.answers(examination.facts)},
         "errors": examination.count(Severity.ERROR),
         "warnings": examination.count(Severity.WARNING),
         "passed": len(examination.ended(CheckOutcome.PASSED)),
@@ -67,6 +75,28 @@ def document(examination: Examination, done: Sequence[FixResult]) -> dict[str, A
         "findings": [] if isinstance(assessment, Gap) else findings_document(assessment.findings),
         "checks": [_check(diagnosis) for diagnosis in examination.diagnoses],
         "firewall": [asdict(rules) for rules in examination.facts.firewall],
+    }
+
+
+def _answer(answer: protection.Answer) -> Text:
+    if not answer.is_protected:
+        verdict, rest = ("no ", "bold red"), f"{answer.why}; next: {answer.next_step}"
+    else:
+        proof = (
+            f"proved on {answer.proved_at.astimezone():%Y-%m-%d}"
+            if answer.proved_at
+            else f"not yet proved: {answer.next_step}"
+        )
+        verdict, rest = ("yes", "bold green"), "; ".join(filter(None, (answer.why, proof)))
+    return Text.assemble(f"{answer.question + ':':26} ", verdict, f"  {one_line(rest)}")
+
+
+def _answer_document(answer: protection.Answer) -> dict[str, Any]:
+    return {
+        "protected": answer.is_protected,
+        "why": answer.why,
+        "next": answer.next_step,
+        "proved_at": answer.proved_at.isoformat(timespec="seconds") if answer.proved_at else None,
     }
 
 

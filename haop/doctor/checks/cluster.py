@@ -148,7 +148,10 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("upgrade-interrupted", "no upgrade was interrupted", "Half an upgrade leaves no primary, or no standby."),
     _check("upgrade-running", "no upgrade is running", "During an upgrade there is no automatic failover."),
     _check("upgrade-data-kept", "no data of another version are kept", "They take as much disk as the cluster."),
-    _check("nobody-told", "a notification address is set", "Without an address, no alert is delivered."),
+    _check(
+        "guard-not-a-service", "the guard runs as haop.toml says", "A process of the host needs more to start at boot."
+    ),
+    _check("nobody-told", "notifications can be sent", "Without an address that works, no alert is delivered."),
     _check("drill-overdue", "no drill is overdue", "Only a drill shows that failover still works."),
     _check(
         "key-ignored",

@@ -134,7 +134,7 @@ def stack_stale(facts: Facts) -> Results:
         names = ", ".join(f"stack/{name}" for name in facts.project.stack.stale)
         yield warning(f"out of date with haop.toml: {names}", hint="haop render, or haop up")
     if facts.project.stack.mounts_missing:
-        yield warning("files in .haop that the stack mounts are missing", hint="write them: haop render")
+        yield warning("files in .haop that docker compose up needs are missing", hint="write them: haop render")
 
 
 @_check("not-in-haop-toml", "there are no orphans: haop.toml names every node and service", why=_ORPHAN)
@@ -234,6 +234,17 @@ def salvage_large(facts: Facts) -> Results:
 
 
 @_check(
+    "data-in-folder",
+    "the cluster runs on if the project's folder is lost",
+    why="A deploy, git clean -x or a new checkout may delete or replace that folder.",
+)
+def data_in_folder(facts: Facts) -> Results:
+    """What the applied copy cannot protect."""
+    for what in facts.project.inside:
+        yield info(f"inside the project's folder: {what}", hint="keep that folder out of deploys and of git clean")
+
+
+@_check(
     "log-long",
     "logs of local nodes are rotated",
     why="Without rotation the log fills the disk, and a full disk stops the primary.",
@@ -275,5 +286,6 @@ PROJECT: tuple[Check[Facts], ...] = (
     single_host,
     sync_one_standby,
     salvage_large,
+    data_in_folder,
     log_long,
 )

@@ -17,7 +17,6 @@ from haop.system import package, state_file
 APPLY = "haop_apply"  # no node can have an underscore in its name
 STACK_VOLUME, PROJECT_VOLUME = "haop_stack", "haop_project"
 PROJECT_FILES = "files.json"  # in PROJECT_VOLUME
-CHECKSUM = "HAOP_BUNDLE"
 CHANGED = ".changed"  # in a volume of secrets; its time is that of their last change
 _SECRETS_SUFFIX = "_secrets"
 _TAR, _VARIABLES = "bundle.tar", "bundle.env"  # in `.haop/secrets`
@@ -32,8 +31,8 @@ def is_applied_volume(name: str) -> bool:
     return name.startswith("haop_") or name.endswith(_SECRETS_SUFFIX)
 
 
-def write(project: Project, services: Mapping[str, Service]) -> str:
-    """Write the secrets of these services, and the bundle with those of all. Returns its checksum."""
+def write(project: Project, services: Mapping[str, Service], hba: str = "") -> None:
+    """Write the secrets of these services, and the bundle with those of all; `hba` precedes `pg_hba.conf` in it."""
     folder = project.state / "secrets"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     for service in services.values():
@@ -41,11 +40,10 @@ def write(project: Project, services: Mapping[str, Service]) -> str:
         for name in service.folders if project.placement.no_home else ():  # else apply.sh creates it
             (project.state / name).mkdir(exist_ok=True)
             (project.state / name).chmod(0o755)  # whatever the umask is: the container's user is another one
-    content = _packed(_parts(project))
+    content = _packed(_parts(project, hba))
     scripts = project.spec.compose.init_scripts
-    checksum = hashlib.sha256(content).hexdigest()
     variables = {
-        CHECKSUM: checksum,
+        "HAOP_BUNDLE": hashlib.sha256(content).hexdigest(),
         "HAOP_DOCKER_SOCKET": _owner_and_mode(Path(project.placement.socket)),
         "HAOP_INIT_SCRIPTS": _times(project.root / scripts) if scripts else "",
     }
@@ -53,7 +51,10 @@ def write(project: Project, services: Mapping[str, Service]) -> str:
     for name, wanted in ((_TAR, content), (_VARIABLES, text)):
         if not (folder / name).exists() or (folder / name).read_bytes() != wanted:
             state_file.replace(folder / name, wanted, mode=0o600, durable=False)  # it can be written again
-    return checksum
+
+
+def is_written(project: Project) -> bool:
+    return all((project.state / "secrets" / name).exists() for name in (_TAR, _VARIABLES))
 
 
 def variables(project: Project) -> list[str]:
@@ -61,8 +62,9 @@ def variables(project: Project) -> list[str]:
     return (project.state / "secrets" / _VARIABLES).read_text(encoding="utf-8").splitlines()
 
 
-def _parts(project: Project) -> dict[str, Files]:
-    spec, stack = project.spec, applied.of_folder(project.stack)
+def _parts(project: Project, hba: str) -> dict[str, Files]:
+    spec, stack = project.spec, {**applied.of_folder(project.stack)}
+    stack["pg_hba.conf"] = hba.encode() + stack["pg_hba.conf"]
     names = (*(node.name for node in spec.nodes), *spec.sidecars)
     secrets = {name: applied.of_folder(project.state / "secrets" / name) for name in names}
     parts = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}

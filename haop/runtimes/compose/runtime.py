@@ -7,7 +7,7 @@ that a node needs are in volumes, so that it also starts without haop, and witho
 import os
 import threading
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
@@ -21,10 +21,10 @@ from haop.model import authentication
 from haop.model import settings as session
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import ENDED, Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
-from haop.project import CURRENT, Project, applied
+from haop.project import Project, applied
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
-from haop.runtimes.compose import bundle, preflight, scripts
+from haop.runtimes.compose import applied_volume, bundle, preflight, scripts
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
@@ -162,14 +162,25 @@ class ComposeRuntime(Runtime):
         return self.stack.creator.all(services, self._networks.names, step)
 
     def applied_files(self) -> Mapping[str, bytes]:
-        from haop.docker.helpers import read_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        is_ours = self.stack.containers.volume_exists(bundle.PROJECT_VOLUME)
+        return applied_volume.read(self._spec.name) if is_ours else {}
 
-        if not self.stack.containers.volume_exists(bundle.PROJECT_VOLUME):
-            return {}
-        content = read_volume(
-            self.stack.containers, self._volume(bundle.PROJECT_VOLUME), f"{CURRENT}/{bundle.PROJECT_FILES}"
-        )
-        return applied.decode(content) if content else {}
+    @contextmanager
+    def first_in_hba(self, line: str) -> Iterator[bool]:
+        """If haop is killed meanwhile, the next `haop up` removes the line."""
+        if self.stack.project.is_applied:  # the guard applies nothing
+            yield False
+            return
+        try:
+            self._apply_hba(f"{line}\n")
+            yield True
+        finally:
+            self._apply_hba("")
+
+    def _apply_hba(self, first_line: str) -> None:
+        self.stack.creator.apply_hba(first_line)
+        for name in filter(self.stack.is_running, (node.name for node in self._spec.nodes)):
+            self.stack.containers.execute(name, "sh", "-c", "kill -HUP 1")
 
     def remember(self, name: str) -> None:
         self.stack.creator.remember(name)

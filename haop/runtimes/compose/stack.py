@@ -96,6 +96,12 @@ class ContainerCreator:
             if name in outdated or self.needs_restart_for_secrets(services[name], found)
         ]
 
+    def apply_hba(self, first_line: str) -> None:
+        """Apply the bundle again, with this text before the rules of `pg_hba.conf`."""
+        bundle.write(self._project, {}, first_line)
+        self._containers.remove(APPLY)
+        self._apply()
+
     def _is_applied(self) -> bool:
         """Whether the one-shot service has applied this bundle, from this folder, and its home is still there."""
         found, project = self._containers.inspect(APPLY), self._project

@@ -1,0 +1,79 @@
+"""Shared by `init` and `adopt`: the folder for backups and the address for alerts, from an option or a question."""
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.errors import BadConfiguration, Refused
+
+if TYPE_CHECKING:
+    from haop.operations.init import Protection
+
+BackupOption = Annotated[
+    str | None,
+    typer.Option(metavar="DIR", help="Folder for continuous backups, best on another disk; a terminal asks for it."),
+]
+
+
+def choose(backup: str | None, base: Path, project: Path, *, may_ask: bool, is_remote: bool = False) -> "Protection":
+    """Check the folder; on a terminal, ask for what is missing. Changes nothing.
+
+    Args:
+        backup: the value of --backup.
+        base: the folder from which a relative path counts.
+        project: the folder of the new project.
+        may_ask: whether questions are wanted.
+        is_remote: whether the folder is on one of several hosts.
+
+    Raises:
+        Refused: the folder of --backup cannot be used.
+    """
+    from haop.cli.output.console import warn
+    from haop.operations.init import Protection
+
+    asks = may_ask and sys.stdin.isatty() and sys.stderr.isatty()
+    chosen = Protection() if backup is None else _with_folder(backup, base, project, is_remote=is_remote)
+    while asks and not chosen.backup and (text := _ask("Folder for backups, best on another disk (Enter: no backups)")):
+        try:
+            chosen = _with_folder(text, base, project, is_remote=is_remote)
+        except Refused as error:
+            warn(error.message, error.hint)
+    if chosen.is_same_disk:
+        warn(f"{chosen.backup} is on the disk of the database: if it fails, both are gone", "add [offsite] later")
+    return Protection(chosen.backup, chosen.is_same_disk, _ask_address() if asks else None)
+
+
+def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool) -> "Protection":
+    from haop.backup import folder
+    from haop.operations.init import Protection
+
+    if not text.strip():
+        raise Refused("--backup: no folder is named", hint="for example: --backup /mnt/backups/shop")
+    if is_remote:
+        return Protection(backup=text)
+    path = folder.check_new(base, text, project)
+    return Protection(backup=str(path), is_same_disk=folder.is_on_disk_of_new_cluster(path, project))
+
+
+def _ask_address() -> str | None:
+    from haop.cli.output.console import warn
+    from haop.model.config.sections import EXAMPLES
+    from haop.monitoring import delivery
+
+    question = "Address for alerts, such as slack://, tgram:// or mailto://; not shown (Enter: no alerts)"
+    while urls := _ask(question, is_secret=True).split():
+        try:
+            problem = next((each.problem for each in delivery.recipients(urls) if each.problem), None)
+        except BadConfiguration:  # without Apprise here; `haop up` says what the notifier makes of them
+            is_plausible = all("://" in url and not url.startswith(("http://", "https://")) for url in urls)
+            problem = None if is_plausible else "it is no address for Apprise"
+        if not problem:
+            return " ".join(urls)
+        warn(f"no alert could be sent there: {problem}", EXAMPLES)
+    return None
+
+
+def _ask(question: str, *, is_secret: bool = False) -> str:
+    return str(typer.prompt(question, default="", show_default=False, hide_input=is_secret, err=True)).strip()

@@ -1,0 +1,77 @@
+"""Examines what protects the cluster: whether the guard would start, backups restore, and messages be sent."""
+
+from datetime import datetime
+
+from haop.backup import commands as backups
+from haop.backup.repository import Health
+from haop.cluster import Cluster
+from haop.doctor.facts import ALERT, ProtectionFacts
+from haop.drills import history
+from haop.drills.measure import Result
+from haop.drills.report import Promoter
+from haop.errors import HaopError
+from haop.guard import boot, process, systemd
+from haop.model.config.sections import NOTIFY_URLS
+from haop.model.finding import Gap
+from haop.monitoring import stored
+from haop.monitoring.config import service_name
+from haop.monitoring.feature import obstacle
+from haop.project import Project
+
+
+def examine(project: Project, cluster: Cluster | Gap) -> ProtectionFacts:
+    if isinstance(cluster, Gap):
+        return ProtectionFacts()
+    return ProtectionFacts(
+        boot=_boot(project), backups=_backups(cluster), notifier=_notifier(cluster), proofs=_proofs(project)
+    )
+
+
+def _boot(project: Project) -> tuple[str, str] | None:
+    deployment = project.spec.deployment
+    if deployment.has_service_network and systemd.is_disabled("docker.service"):
+        return "Docker does not start at boot", "sudo systemctl enable docker"
+    return boot.obstacle(project) if deployment.has_guard else None
+
+
+def _backups(cluster: Cluster) -> Health | Gap:
+    try:
+        return backups.health(cluster)
+    except (HaopError, OSError) as problem:
+        return Gap(str(problem))
+
+
+def _notifier(cluster: Cluster) -> tuple[str, str] | None:
+    project = cluster.project
+    if not (project.spec.notify or service_name(project.spec)):
+        return "no messages are set up", f"add [notify] to haop.toml and {NOTIFY_URLS} to .env, then: haop up"
+    try:
+        if found := obstacle(cluster) or _guard(project):
+            return found
+        state = stored.current_state(cluster)
+    except (HaopError, OSError) as problem:
+        return str(problem), "haop status"
+    if not state:
+        return f"the notifier does not run with this {NOTIFY_URLS}", "haop up"
+    return (
+        None if state["can_alert"] else ("; ".join(state["problems"]), f"correct {NOTIFY_URLS} in .env, then: haop up")
+    )
+
+
+def _guard(project: Project) -> tuple[str, str] | None:
+    """On one machine the notifier sees the cluster through the guard."""
+    guard = process.running_guard(project)
+    is_working = guard is not None and not process.stalled(project, guard)
+    return None if is_working or not project.spec.deployment.has_guard else ("the guard does not run", "haop up")
+
+
+def _proofs(project: Project) -> dict[str, datetime]:
+    """A promotion by the drill itself proves no automatic failover."""
+    reports = reversed(history.history(project).reports)
+    passed = {
+        each.fault: each.at
+        for each in reports
+        if each.verdict.result is Result.PASSED and each.promoted_by != Promoter.DRILL
+    }
+    alerts = (run.at for run in history.alert_runs(project) if run.verdict is Result.PASSED)
+    return passed | ({ALERT: newest} if (newest := next(alerts, None)) else {})

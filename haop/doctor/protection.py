@@ -1,0 +1,151 @@
+"""The five questions with which `haop doctor` begins. An answer is yes only if what protects was seen to work. Pure."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TypeAlias
+
+from haop.backup.config import Archive, Offsite
+from haop.doctor.facts import ALERT, Facts
+from haop.model.diagnosis import ContainerFacts
+from haop.model.finding import NOT_EXAMINED, Gap, Severity
+
+Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
+
+_GUARD = ("guard-absent", "guard-stalled", "guard-no-runtime", "guard-paused")
+_KILLS = ("kill", "crash", "guard-killed", "host-down")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """Whether the cluster is protected against one thing."""
+
+    key: str
+    question: str
+    is_protected: bool
+    why: str | None = None  # why not; or how, if that is not obvious
+    next_step: str | None = None  # to get protected, or else to prove it
+    proved_at: datetime | None = None  # the last drill that passed
+
+
+def answers(facts: Facts) -> tuple[Answer, ...]:
+    """For a crashed server, a reboot, a dropped table, a lost machine, and whether a message is sent."""
+
+    def answer(
+        key: str,
+        question: str,
+        obstacles: Iterator[Obstacle],
+        drills: Collection[str],
+        drill: str,
+        *,
+        how: str | None = None,
+    ) -> Answer:
+        if obstacle := next(_unobserved(facts), None) or next(obstacles, None):
+            return Answer(key=key, question=question, is_protected=False, why=obstacle[0], next_step=obstacle[1])
+        at = max((at for name, at in facts.protection.proofs.items() if name in drills), default=None)
+        is_production = facts.spec.environment == "production" and drill.startswith("haop drill")
+        step = None if at else drill + (" --allow-production" if is_production else "")
+        return Answer(key=key, question=question, is_protected=True, why=how, next_step=step, proved_at=at)
+
+    lost = "survives a lost machine"
+    if _is_spread(facts):
+        reboot = ("host-down",), "haop drill run host-down"
+        machine = answer("lost_machine", lost, _other_host(facts), *reboot)
+    else:
+        reboot = ("power-cut",), "haop drill run power-cut"
+        how = "its data, in the offsite store; the service is down until haop up --from-backup"
+        machine = answer("lost_machine", lost, _offsite(facts), (), "haop copy ../rehearsal --offsite", how=how)
+    return (
+        answer("crashed_server", "survives a crashed server", _failover(facts), _KILLS, "haop drill failover"),
+        answer("reboot", "survives a reboot", _boot(facts), *reboot),
+        answer("dropped_table", "survives a dropped table", _backups(facts), ("restore",), "haop drill restore"),
+        machine,
+        answer("message", "sends a message", _messages(facts), (ALERT,), "haop drill alert standby-not-streaming"),
+    )
+
+
+def _unobserved(facts: Facts) -> Iterator[Obstacle]:
+    if isinstance(facts.assessment, Gap):
+        yield f"the cluster cannot be examined: {facts.assessment.why}", "haop status"
+    elif not any(facts.assessment.status.reachable):
+        yield "no node is running", "haop up"
+
+
+def _of_findings(facts: Facts, *codes: str) -> Iterator[Obstacle]:
+    for code in codes:
+        yield from ((each.message, each.hint or "haop status") for each in facts.finding_codes.get(code, ()))
+
+
+def _problems_of(facts: Facts, service: str, but: Collection[str] = ()) -> Iterator[Obstacle]:
+    codes = (code for code in facts.finding_codes if code not in but)
+    for finding in (each for code in codes for each in facts.finding_codes[code]):
+        if finding.node == service and finding.severity is not Severity.INFO:
+            yield finding.message, finding.hint or "haop status"
+
+
+def _streaming(facts: Facts) -> list[str]:
+    status = facts.status
+    return [node.name for node in status.replaying if status.streams(node.name)] if status else []
+
+
+def _failover(facts: Facts) -> Iterator[Obstacle]:
+    spec = facts.spec
+    if spec.deployment.has_guard and not spec.guard.enabled:
+        yield "the guard is turned off", "set enabled = true under [guard] in haop.toml, then: haop up"
+    yield from _of_findings(facts, "no-primary", "two-primaries", "folder-lost", *_GUARD, "no-candidate", NOT_EXAMINED)
+    if not _streaming(facts):
+        yield "no standby streams from the primary", "haop status"
+
+
+def _boot(facts: Facts) -> Iterator[Obstacle]:
+    spec = facts.spec
+    yield from _of_findings(facts, "folder-lost")
+    for name, container in facts.containers.items():
+        if isinstance(container, ContainerFacts) and container.fence:
+            continue
+        if isinstance(container, Gap) or not container.running:
+            yield f"{name} is not running, so Docker may not start it", "haop up"
+        elif container.restart == "no":
+            yield f"Docker does not restart {name}", f"docker update --restart unless-stopped {spec.name}-{name}-1"
+    if spec.deployment.has_guard and not spec.guard.enabled:
+        yield "the guard is turned off", "set enabled = true under [guard] in haop.toml, then: haop up"
+    if facts.protection.boot:
+        yield facts.protection.boot
+
+
+def _backups(facts: Facts) -> Iterator[Obstacle]:
+    if Archive.name not in facts.spec.sidecars:
+        yield "there are no backups", "set repository under [backup] in haop.toml, then: haop up"
+    yield from _problems_of(facts, Archive.name, but=("backup-disk", "backup-anew"))
+    if isinstance(health := facts.protection.backups, Gap):
+        yield f"the backups cannot be examined: {health.why}", "haop backup list"
+    elif not health.restorable:
+        yield "no backup can be restored yet", "haop backup"
+
+
+def _offsite(facts: Facts) -> Iterator[Obstacle]:
+    if Offsite.name not in facts.spec.sidecars:
+        table = "[offsite]" if Archive.name in facts.spec.sidecars else "[backup] and [offsite]"
+        yield "all data are on this machine", f"set up {table} in haop.toml, then: haop up"
+    yield from _backups(facts)
+    yield from _problems_of(facts, Offsite.name)
+    if not isinstance(health := facts.protection.backups, Gap) and (
+        health.offsite_error or not health.offsite_synced_at
+    ):
+        yield health.offsite_error or "the first offsite copy is not complete", "haop logs --node offsite"
+
+
+def _is_spread(facts: Facts) -> bool:
+    return len({node.host for node in facts.spec.nodes}) > 1
+
+
+def _other_host(facts: Facts) -> Iterator[Obstacle]:
+    yield from _failover(facts)
+    if facts.primary and {*map(facts.spec.host_of, _streaming(facts))} <= {facts.spec.host_of(facts.primary.name)}:
+        yield "no standby on another host streams from the primary", "haop status"
+    yield from _of_findings(facts, "etcd-silent", "etcd-full")  # the loss of another member may end the quorum
+
+
+def _messages(facts: Facts) -> Iterator[Obstacle]:
+    if facts.protection.notifier:
+        yield facts.protection.notifier

@@ -1,0 +1,114 @@
+"""`haop join`: complete a project's folder, or write it again, with the files that the cluster has."""
+
+import os
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from haop import project as projects
+from haop.cluster import Cluster
+from haop.engines import primary_setup
+from haop.errors import HaopError, Refused
+from haop.model.config.spec import node_image
+from haop.model.config.table import nearest
+from haop.operations import render
+from haop.project import CONFIG, ENV, Project, applied, certificates, cluster_id, load
+from haop.project.audit import record
+from haop.runtimes.compose import applied_volume
+from haop.runtimes.hosts import shared_files
+from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.runtimes.hosts.stack import HostStack
+
+
+@dataclass(frozen=True, slots=True)
+class Joined:
+    """The project, and the files that it lacked."""
+
+    project: Project
+    written: tuple[str, ...]
+    host: str | None = None  # from which they were read
+
+
+def join(folder: Path, name: str | None = None) -> Joined:
+    """Write the files that the project in or around `folder` lacks; without one there, write the whole project.
+
+    Args:
+        folder: if it has other files and no project, the project gets a sub-folder with the cluster's name.
+        name: of the cluster, if this machine has several and the folder does not say which.
+
+    Raises:
+        Refused: there is no such cluster, or the folder has files of another one.
+    """
+    root = None
+    with suppress(Refused):
+        root = projects.find(folder)
+    found = load(root) if root and (root / CONFIG).exists() else projects.load_applied(root) if root else None
+    if found and name not in {None, found.spec.name}:
+        raise Refused(f"{found.root} is the project of {found.spec.name}, not of {name}", hint="choose another folder")
+    if found and found.spec.hosts:
+        return _from_hosts(found)
+    if found and not found.spec.deployment.in_containers:
+        return _complete(found.root, applied.of_folder(found.applied), found.spec.name)
+    name = found.spec.name if found else _choose(applied_volume.clusters(), name, folder)
+    is_taken = folder.is_dir() and any(folder.iterdir())
+    return _complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
+
+
+def _choose(clusters: list[str], name: str | None, folder: Path) -> str:
+    if not clusters:
+        hint = f"over several hosts, run it in a folder with the cluster's {CONFIG}; else: haop up --from-backup"
+        raise Refused("this machine has no cluster that haop has started with Docker Compose", hint=hint)
+    if name and name not in clusters:
+        raise Refused(f"there is no cluster {name}{nearest(name, clusters)}", hint=f"clusters: {', '.join(clusters)}")
+    if chosen := name or (clusters[0] if len(clusters) == 1 else folder.name if folder.name in clusters else None):
+        return chosen
+    raise Refused(f"this machine has several clusters: {', '.join(clusters)}", hint=f"haop join --name {clusters[0]}")
+
+
+def _complete(root: Path, files: applied.Files, name: str) -> Joined:
+    if not files:
+        hint = f"restore {ENV} and .haop from a backup; or write a new {ENV} from {ENV}.example, then: haop up"
+        raise Refused(f"this machine has no applied copy of the cluster {name}", hint=hint)
+    if (root / ENV).exists() and cluster_id((root / ENV).read_bytes()) != cluster_id(files[ENV]):
+        raise Refused(f"{root} has the {ENV} of another cluster", hint="to read that of this cluster, move it away")
+    with suppress(OSError):  # Docker creates an empty folder of root's for a mount that is missing
+        if not os.access(root, os.W_OK):
+            root.rmdir()
+    written = applied.restore(root, files)
+    cluster = Cluster.of(load(root))
+    if cluster.project.is_home_foreign:
+        applied_volume.take_over(cluster.project, node_image(cluster.project.spec))
+        cluster = Cluster.of(load(root))
+    render.refresh(cluster)
+    record(cluster.project, "join", f"wrote {render.summary(written)}" if written else "no file was missing")
+    return Joined(cluster.project, tuple(written))
+
+
+def _from_hosts(project: Project) -> Joined:
+    """Fetch `.env` and the cluster's CA from the host with the newest copy, and admit this machine in pg_hba.conf.
+
+    Raises:
+        Refused: the project already has a `.env`.
+        HaopError: no host has these files; the message has the reason for each host.
+    """
+    if (project.root / ENV).exists():
+        raise Refused(f"{project.root} has its {ENV} already", hint="to read that of the cluster, move it away")
+    found, reasons = {}, []
+    for node in project.spec.nodes:
+        host = project.spec.hosts.host(project.spec.host_of(node.name))
+        try:
+            if shared := shared_files.fetch(HostStack(project, None, host), node.name):
+                found[host.name] = shared
+            else:
+                reasons.append(f"{host.name} has no container of {node.name}")
+        except HaopError as error:
+            reasons.append(error.message)
+    if not found:
+        raise HaopError("; ".join(dict.fromkeys(reasons)), hint=f"copy {ENV} and .haop/tls from the folder of haop up")
+    newest = max(found, key=lambda name: found[name].version)
+    shared_files.write(project, found[newest])
+    primary_setup.remember(project, project.secrets())
+    certificates.issue(project.tls, "haop", "127.0.0.1")
+    HostsRuntime(project, project.secrets().cluster_id).admit()
+    record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")
+    return Joined(project, tuple(found[newest].files), newest)

@@ -1,0 +1,46 @@
+"""Reads the applied copy of a project from its volume, for whoever may use Docker; the folder may be lost."""
+
+import os
+
+from haop.project import CURRENT, Project, applied
+from haop.runtimes.compose.bundle import PROJECT_FILES, PROJECT_VOLUME
+
+
+def clusters() -> list[str]:
+    """The names of the clusters that have such a volume on this machine."""
+    from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker.containers import Containers  # noqa: PLC0415 - the same
+
+    return sorted(orphans.projects_with(Containers("", None), PROJECT_VOLUME))
+
+
+def read(cluster: str) -> applied.Files:
+    """The files of a cluster; none if it has no such volume."""
+    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+    from haop.docker.helpers import read_volume  # noqa: PLC0415 - see above
+
+    if cluster not in clusters():
+        return {}
+    content = read_volume(Containers(cluster, None), f"{cluster}_{PROJECT_VOLUME}", f"{CURRENT}/{PROJECT_FILES}")
+    return applied.decode(content) if content else {}
+
+
+def take_over(project: Project, image: str) -> None:
+    """Give the cluster's home to this user."""
+    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - see above
+
+    for _ in run_isolated(
+        Containers(project.spec.name, None),
+        image,
+        ("chown", "-hR", f"{os.geteuid()}:{os.getegid()}", "/home/cluster"),
+        lambda _line: None,
+        environment={},
+        folders={},
+        writable={str(project.home): "/home/cluster"},
+        volumes_from=None,
+        capabilities=("CHOWN", "DAC_OVERRIDE"),
+        purpose="join",
+        user="0",
+    ):
+        pass
