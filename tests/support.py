@@ -130,10 +130,13 @@ def make_project(
     durability: str = "async",
     parameters: Mapping[str, str] | None = None,
     guard: bool = False,
+    service: bool | None = None,
     salvage: bool = True,
     hosts: Sequence[str] = (),
 ) -> Cluster:
     """A project with quick settings, on free ports; not started. Without a guard, nothing is repaired automatically.
+
+    On Compose the guard is a service, unless `service` says otherwise, or else HAOP_TEST_GUARD=process.
 
     With the runtime "hosts" and no `hosts`, all nodes are on this machine, in its own network. Patroni listens 2576
     above each node: both are below the ports of all other tests.
@@ -167,6 +170,8 @@ def make_project(
         text = re.sub(rf"(?ms)^(\[{section}\].*?enabled = )(true|false)", rf"\g<1>{str(wanted).lower()}", text, count=1)
     text = re.sub(r"(?ms)^(# )?\[endpoint\].*?\n\n", endpoint_table(runtime) if endpoint else "", text)
     text = re.sub(r"^metrics = \d+", "# metrics = 0", text, flags=re.MULTILINE)  # two guards may have chosen one port
+    if not (os.environ.get("HAOP_TEST_GUARD") != "process" if service is None else service):
+        text = text.replace("service = true ", "service = false")
     if not salvage:
         text = text.replace("# salvage = true ", "salvage = false ")
     config.write_text(re.sub(r"^port = \d+ +# published.*", f"port = {first + nodes}", text, flags=re.MULTILINE))

@@ -68,10 +68,7 @@ def _guard(project: Project) -> tuple[str, str] | None:
 def _proofs(project: Project) -> dict[str, datetime]:
     """A promotion by the drill itself proves no automatic failover."""
     reports = reversed(history.history(project).reports)
-    passed = {
-        each.fault: each.at
-        for each in reports
-        if each.verdict.result is Result.PASSED and each.promoted_by != Promoter.DRILL
-    }
+    unaided = (each for each in reports if each.promoted_by != Promoter.DRILL)
+    passed = {each.fault: each.at for each in unaided if each.verdict.result is Result.PASSED}
     alerts = (run.at for run in history.alert_runs(project) if run.verdict is Result.PASSED)
     return passed | ({ALERT: newest} if (newest := next(alerts, None)) else {})

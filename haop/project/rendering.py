@@ -26,7 +26,7 @@ from haop.system.files import shipped
 # Also with the builtin provider, text search and pg_trgm ask LC_CTYPE what a letter is; "C" knows only ASCII.
 _LOCALE = "--locale=C.UTF-8"
 _BUILTIN_PROVIDER = "--locale-provider=builtin --builtin-locale=C.UTF-8"
-_CHECKSUM = "\n# Checksum, by which haop notices an edit: "
+_CHECKSUM = "\n# Checksum, which shows an edit: "
 _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 

@@ -97,7 +97,9 @@ def every_command() -> list[tuple[str, ...]]:
     return list(walk(typer.main.get_command(app), ()))
 
 
-NEED_A_PROJECT = [path for path in every_command() if path[0] not in {"init", "adopt", "demo", "explain", "version"}]
+NEED_A_PROJECT = [
+    path for path in every_command() if path[0] not in {"init", "join", "adopt", "demo", "explain", "version"}
+]
 
 
 # --- haop.toml

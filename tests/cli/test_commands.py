@@ -42,7 +42,7 @@ SPEC_KEYS = {
     "databases": {"name", "owner", "extensions"},
     "roles": {"name"},
     "nodes": {"name", "port"},
-    "guard": {"enabled", "stopped_after", "salvage", "rebuild", "metrics"},
+    "guard": {"enabled", "service", "stopped_after", "salvage", "rebuild", "metrics"},
     "objectives": {"write_recovery", "read_recovery", "lost_writes"},
     "drills": {"every"},
     "notify": set(),

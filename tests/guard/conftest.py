@@ -52,6 +52,12 @@ def _watches(cluster: Cluster) -> bool:
     return bool(seen["doing"] == "watches" and seen["primary"] == support.primary_of(cluster))
 
 
+def guard_log(cluster: Cluster) -> str:
+    if cluster.project.spec.guard_is_service:
+        return "\n".join(cluster.runtime.containers("guard").log("guard", None, follow=False))
+    return process.log(cluster.project).read_text()
+
+
 def await_healthy(cluster: Cluster) -> None:
     """Wait until the guard has repaired the cluster without help."""
     with _diagnostics_on_timeout(cluster):
@@ -81,5 +87,5 @@ def _diagnostics_on_timeout(cluster: Cluster) -> Iterator[None]:
     except DeadlineExceeded as error:
         findings = (f"{found.code}: {found.message}" for found in status.observe(cluster).findings)
         events = (str(event) for event in [*cluster.project.events()][-20:])
-        log = (cluster.project.state / "guard" / "log").read_text().splitlines()[-30:]
+        log = guard_log(cluster).splitlines()[-30:]
         pytest.fail("\n".join((str(error), *findings, *events, *log)))

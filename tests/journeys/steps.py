@@ -3,9 +3,8 @@
 from tests.journeys.check import Expected
 from tests.journeys.journey import Journey
 
-# A test installs nothing at boot.
-ADOPTED = Expected(backups=False, alerts=False, status=0, findings={"guard-not-installed"})
-PROTECTED = Expected(backups=True, alerts=True, status=0, findings={"guard-not-installed"})
+ADOPTED = Expected(backups=False, alerts=False, status=0, findings=set())
+PROTECTED = Expected(backups=True, alerts=True, status=0, findings=set())
 
 
 def adopt(journey: Journey) -> None:

@@ -1,7 +1,6 @@
 """The first year of a Miniflux stack with haop, by the manual: docs/adopt.md, backups.md, monitoring.md, guard.md."""
 
 import re
-from dataclasses import replace
 from datetime import datetime
 
 import pytest
@@ -11,8 +10,6 @@ from tests.journeys.check import Expected
 from tests.journeys.journey import COMPOSE_FILE, with_miniflux
 from tests.journeys.steps import PROTECTED, adopt, turn_on_backups_and_alerts
 
-# Docker starts the containers, but nothing starts the guard, which also sends the alerts.
-REBOOTED = replace(PROTECTED, alerts=False, status=3, findings=PROTECTED.findings | {"guard-absent"})
 # A single container again: no backups, no alerts, and `haop status` finds no project.
 WITHOUT_HAOP = Expected(backups=False, alerts=False, status=2, findings=set())
 
@@ -87,10 +84,8 @@ def take_the_stack_down_and_up(journey):
 
 
 def reboot(journey):
-    with journey.step("reboot", then=REBOOTED):
+    with journey.step("reboot", then=PROTECTED):
         journey.machine.reboot()
-    with journey.step("start of the guard", then=PROTECTED):
-        journey.machine.run("haop up")
     assert journey.primary() == "db2"
 
 

@@ -10,9 +10,12 @@ from pathlib import Path
 
 import psutil
 
+from haop.project.placement import home_of
+
 _FOLDER = re.compile(r"haop-(?:test|hosts)-(\d+)-\w+")  # of support.folder and lab.hosts, with the id of their process
 _PARENTS = {Path(tempfile.gettempdir()), Path("/var/tmp")}  # noqa: S108 - as in lab.py
 _PROJECT = "com.docker.compose.project"
+_IDENTITY = '{{index .Labels "io.haop.id"}}'
 _SSH = Path("/etc/ssh/ssh_config.d")
 
 
@@ -60,6 +63,10 @@ def _remove_stacks(folder):
         for kind, options in (("container", ["--all"]), ("volume", []), ("network", [])):
             found = _run("docker", kind, "ls", "--quiet", *options, "--filter", f"label={_PROJECT}={project}").split()
             if found:
+                for identity in (
+                    _run("docker", kind, "inspect", "--format", _IDENTITY, *found).split() if kind == "volume" else ()
+                ):
+                    shutil.rmtree(home_of(identity) or os.devnull, ignore_errors=True)
                 _run("docker", kind, "rm", "--force", *found)
 
 

@@ -328,6 +328,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
         "stack/node.sh, stack/pg_hba",
     ),
     ("stack-stale", project(stack=StackFacts(mounts_missing=True)), W, None, "are missing"),
+    ("data-in-folder", project(inside=("the data of db1 (/srv/shop/data)",)), I, None, "folder: the data of db1"),
     ("not-in-haop-toml", lambda f: replace(f, orphans=("db3",)), I, "db3", "db3 is not in haop.toml"),
     ("up-refused", project(refusal=("port 5432 is in use", "stop it")), E, None, "port 5432 is in use"),
     ("image-floating", spec(compose=ComposeSpec(image="postgres:latest")), W, None, "postgres:latest"),
@@ -564,7 +565,7 @@ def test_unexamined_check_never_passes() -> None:
     # These need only haop.toml, .env and this machine.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
     alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous", "env-variable"}
-    assert passed == alone | {"program-missing", "interrupted", "secrets-in-environment"}
+    assert passed == alone | {"data-in-folder", "program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
     assert doctor.document(examination, ())["not_examined"] == len(examination.ended(CheckOutcome.NOT_EXAMINED))
 
@@ -648,7 +649,7 @@ def test_the_report_names_errors_first_and_what_was_not_examined() -> None:
     with console.capture() as captured:
         console.print(doctor.report(judge(change(healthy_facts("local")))))
     text = captured.get()
-    lines = [line.rstrip() for line in text.splitlines()]
+    lines = [line.rstrip() for line in text.splitlines()][6:]  # after the five questions
     assert lines[0].startswith("error   not-durable       fsync is off on db1")
     assert lines[1].startswith("        why  A crash of the machine")
     assert lines[2].startswith("        fix  set fsync in haop.toml")

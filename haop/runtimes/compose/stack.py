@@ -132,7 +132,7 @@ class ContainerCreator:
             reason = " / ".join(containers.log(APPLY, None, follow=False, last=3))
             raise HaopError(f"cannot apply the configuration: {reason}", hint="remove the cause, then: haop up")
         if not project.placement.no_home and project.records == project.state:
-            raise _without_home(f"haop and Docker do not see the same {HOMES}")
+            raise _without_home(f"this machine and Docker do not have the same {HOMES}")
         locks.COMMAND.follow(project)
         guard_hold.ACTING.follow(project)
         records.gather(project.state, project.records)

@@ -7,7 +7,6 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import cache
-from pathlib import Path
 from types import SimpleNamespace
 
 from haop.engines.base import Salvage
@@ -248,8 +247,10 @@ class Machine:
 
 
 class PromotionsInMemory(Promotions):
+    _path = _last = None
+
     def __init__(self, data, nodes) -> None:
-        super().__init__(Path(), data, nodes)
+        super().__init__(None, data, nodes)
         self._path, self._last = SimpleNamespace(read_text=lambda **_: ""), SimpleNamespace(read_text=lambda **_: "")
 
     def _write(self, path, content) -> None:
