@@ -49,15 +49,15 @@ def join(folder: Path, name: str | None = None) -> Joined:
         return _from_hosts(found)
     if found and not found.spec.deployment.in_containers:
         return _complete(found.root, applied.of_folder(found.applied), found.spec.name)
-    name = found.spec.name if found else _choose(applied_volume.clusters(), name, folder)
+    name = found.spec.name if found else _choose(name, folder)
     is_taken = folder.is_dir() and any(folder.iterdir())
     return _complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
 
 
-def _choose(clusters: list[str], name: str | None, folder: Path) -> str:
-    if not clusters:
-        hint = f"over several hosts, run it in a folder with the cluster's {CONFIG}; else: haop up --from-backup"
-        raise Refused("this machine has no cluster that haop has started with Docker Compose", hint=hint)
+def _choose(name: str | None, folder: Path) -> str:
+    if not (clusters := applied_volume.clusters()):
+        hint = "over several hosts, run it in a copy of the project's folder; to create a project: haop init shop"
+        raise Refused(f"no {CONFIG} in {folder} or its parent folders, and Docker has no cluster of haop", hint=hint)
     if name and name not in clusters:
         raise Refused(f"there is no cluster {name}{nearest(name, clusters)}", hint=f"clusters: {', '.join(clusters)}")
     if chosen := name or (clusters[0] if len(clusters) == 1 else folder.name if folder.name in clusters else None):

@@ -19,14 +19,14 @@ FAILURES = (NotAcknowledged, HTTPException, OSError)
 
 
 class Client:
-    """JSON over HTTP on 127.0.0.1, with a connection for each request."""
+    """JSON over HTTP, with a connection for each request."""
 
     name: str  # the name of the application's folder
     container_port: int
     front_page: str
 
     def __init__(self):
-        self.port = 0
+        self.host, self.port = "127.0.0.1", 0
         self.headers = {}
 
     def answers(self):
@@ -37,7 +37,7 @@ class Client:
         return True
 
     def request(self, method, path, body=None):
-        connection = HTTPConnection("127.0.0.1", self.port, timeout=60)
+        connection = HTTPConnection(self.host, self.port, timeout=60)
         try:
             connection.request(method, path, body, self.headers)
             response = connection.getresponse()

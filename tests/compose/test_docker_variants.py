@@ -1,4 +1,4 @@
-"""Differences between Docker installations: the build of Compose, API responses, SELinux."""
+"""Differences between Docker installations: the build of Compose, and API responses."""
 
 import os
 import shutil
@@ -7,10 +7,6 @@ import pytest
 from docker import APIClient
 
 from tests import support
-from tests.compose import stacks
-
-LABEL = "security.selinux"
-HOME, SHARED = b"unconfined_u:object_r:user_home_t:s0\0", b"system_u:object_r:container_file_t:s0\0"
 
 
 @pytest.fixture
@@ -35,20 +31,3 @@ def test_a_container_whose_ports_are_null_holds_no_port(shop, monkeypatch):
 
     monkeypatch.setattr(APIClient, "containers", with_such_a_container)
     assert shop.runtime.check(shop.settings()) is None
-
-
-def test_only_mounted_files_get_the_selinux_container_label(shop):
-    root = shop.project.root
-    stacks.render_files(shop)
-    (root / "initdb.d").mkdir()
-    (root / "stack" / "link").symlink_to(root / ".env")
-    paths = [path for path in (root, *root.rglob("*")) if not path.is_symlink()]
-    try:
-        for path in paths:
-            os.setxattr(path, LABEL, HOME)
-    except OSError as error:
-        pytest.skip(f"cannot label files here: {error}")
-    stacks.render_files(shop)
-    mounted = [path for path in paths if {root / "stack", root / ".haop/secrets"} & {path, *path.parents}]
-    assert root / ".haop/secrets/db1/passfile" in mounted
-    assert [path for path in paths if os.getxattr(path, LABEL) == SHARED] == mounted

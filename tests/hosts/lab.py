@@ -71,6 +71,11 @@ class Host:
         return f"{self.name}=ssh://root@{self.address},{self.address}"
 
     @property
+    def gateway(self) -> str:
+        """The address of this machine, as the host sees it."""
+        return f"{self._network.prefix}.254"
+
+    @property
     def engine(self) -> str:
         """The host's Docker socket, bypassing ssh."""
         return f"unix:///proc/{self._init_pid}/root/run/docker.sock"

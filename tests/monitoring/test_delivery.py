@@ -3,8 +3,9 @@
 import io
 import json
 import logging
+import sys
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from urllib.parse import urlsplit
 
@@ -147,3 +148,46 @@ def test_message_is_sent_once_although_the_state_cannot_be_stored(tmp_path, rece
     with notifying(tmp_path / "state", failovers("db2"), receiver.url):
         wait_until(lambda: receiver.messages and len(attempts) > 20, deadline=20, waiting_for="more rounds")
     assert receiver.titles() == ["shop: db2 is the primary now"]
+
+
+@pytest.mark.parametrize("url", ["http://127.0.0.1:9/hook", "exec:///nonexistent"])
+def test_no_alert_can_be_sent_to_an_unusable_address(tmp_path, receiver, url):
+    def stored(*urls):
+        Notifier("shop", delivery.recipients(urls), tmp_path / "state", SYSTEM_CLOCK.now())
+        state = json.loads((tmp_path / "state").read_text())
+        return state["can_alert"], len(state["problems"])
+
+    assert (stored(url), stored(url, receiver.url), stored(receiver.url)) == ((False, 1), (True, 1), (True, 0))
+
+
+def test_the_heartbeat_stops_while_no_recipient_accepts_a_message(tmp_path, receiver):
+    since, until = SYSTEM_CLOCK.now() - timedelta(minutes=1), threading.Event()
+    notifier, seen = Notifier("shop", delivery.recipients([receiver.url]), tmp_path / "state", since), failovers("db2")
+    asked = []
+
+    def can_alert():
+        if until.is_set():
+            sys.exit()  # ends the thread
+        asked.append(notifier.can_alert())
+        return asked[-1]
+
+    receiver.broken = True
+    threads = [threading.Thread(target=notifier.run, args=(lambda: seen, until))]
+    threads[0].start()
+    try:
+        wait_until(lambda: not notifier.can_alert(), deadline=30, waiting_for="the refused message")
+        threads.append(threading.Thread(target=beat, args=(receiver.url.replace("json", "http"), can_alert)))
+        threads[1].start()
+        wait_until(lambda: len(asked) > 1, deadline=30, waiting_for="two rounds")
+        assert receiver.beats == 0
+        receiver.broken = False
+        wait_until(lambda: receiver.beats, deadline=30, waiting_for="a heartbeat")
+    finally:
+        until.set()
+        for thread in threads:
+            thread.join()
+
+
+def beat(url, can_alert):
+    with suppress(SystemExit):
+        delivery.send_heartbeats(url, can_alert)

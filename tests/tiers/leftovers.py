@@ -62,11 +62,12 @@ def _remove_stacks(folder):
     for project in {project for project, where in _stacks() if Path(where).is_relative_to(folder)}:
         for kind, options in (("container", ["--all"]), ("volume", []), ("network", [])):
             found = _run("docker", kind, "ls", "--quiet", *options, "--filter", f"label={_PROJECT}={project}").split()
-            if found:
-                for identity in (
-                    _run("docker", kind, "inspect", "--format", _IDENTITY, *found).split() if kind == "volume" else ()
+            if found and kind == "volume":
+                for home in filter(
+                    None, map(home_of, _run("docker", kind, "inspect", "-f", _IDENTITY, *found).split())
                 ):
-                    shutil.rmtree(home_of(identity) or os.devnull, ignore_errors=True)
+                    shutil.rmtree(home, ignore_errors=True)
+            if found:
                 _run("docker", kind, "rm", "--force", *found)
 
 

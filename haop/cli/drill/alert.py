@@ -37,7 +37,7 @@ def alert(
 
     \b
     no-primary             freezes the primary: clients cannot write for about 25 s
-    guard-absent           the notifier gets no metrics; not with [notify] on one machine
+    guard-absent           the notifier gets no metrics; not if a guard on the host notifies
     standby-not-streaming  freezes a standby
     sync-degraded          freezes all standbys; only with durability sync
     connections-full       takes almost all connections of the primary

@@ -215,6 +215,7 @@ class ComposeRuntime(Runtime):
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Runs in a temporary container, with the node's volumes and secrets."""
+        is_applied = self.stack.containers.volume_exists(bundle.STACK_VOLUME)  # not by an earlier release
         return scripts.run_isolated(
             self.stack.containers,
             service,
@@ -222,7 +223,7 @@ class ComposeRuntime(Runtime):
             report,
             data=self.stack.data,
             node=node,
-            folders={self._volume(bundle.STACK_VOLUME): "/etc/haop"},
+            folders={self._volume(bundle.STACK_VOLUME) if is_applied else str(self.stack.project.stack): "/etc/haop"},
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:

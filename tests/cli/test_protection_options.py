@@ -1,0 +1,75 @@
+"""`haop init` turns on backups and alerts without an editor."""
+
+import os
+import pty
+import socket
+import subprocess
+import sys
+from contextlib import suppress
+
+import pytest
+
+from haop.project import load
+
+pytestmark = pytest.mark.quick
+INIT = ("init", "shop", "--runtime", "compose")
+ADDRESS = "json://127.0.0.1:9/it's-a-$ecret"
+
+
+def test_backup_creates_the_folder_and_names_it_in_haop_toml(haop, folder):
+    done = haop(*INIT, "--backup", "backups/shop")
+    assert done.code == 0, done
+    archive = load(folder / "shop").spec.sidecars["backup"]
+    assert (archive.repository, (folder / "backups/shop").is_dir()) == (str(folder / "backups/shop"), True)
+    assert archive.accept_same_disk == ("on the disk of the database" in done.err)
+
+
+@pytest.mark.parametrize(
+    ("name", "reason"),
+    [
+        ("shop/backups", "shares a folder"),
+        ("used", "has other files"),
+        ("used/file", "expected"),
+        ("a:b", "expected"),
+        ("", "no folder"),
+    ],
+)
+def test_an_unusable_backup_folder_is_refused_and_nothing_is_written(haop, folder, name, reason):
+    (folder / "used").mkdir()
+    (folder / "used" / "file").touch()
+    done = haop(*INIT, "--backup", name)
+    assert (done.code, reason in done.err, [path.name for path in folder.iterdir()]) == (2, True, ["used"]), done
+
+
+def test_a_terminal_asks_again_after_a_bad_answer_and_does_not_show_the_address(folder):
+    answers = [
+        (b"Folder for", "shop/in"),
+        (b"Folder for", "kept"),
+        (b"Address for", "http://x/y"),
+        (b"Address for", ADDRESS),
+    ]
+    ours, theirs = pty.openpty()
+    printed, seen = b"", 0
+    argv = ("setsid", "--ctty", "--wait", sys.executable, "-m", "haop", *INIT)
+    with subprocess.Popen(argv, cwd=folder, stdin=theirs, stdout=theirs, stderr=theirs) as init:
+        os.close(theirs)
+        with suppress(OSError):  # the terminal closes when haop exits
+            while piece := os.read(ours, 4096):
+                printed += piece
+                if answers and answers[0][0] in printed[seen:] and printed.endswith(b": "):
+                    seen = len(printed)
+                    os.write(ours, f"{answers.pop(0)[1]}\n".encode())
+        os.close(ours)
+    assert (init.returncode, answers, b"ecret" in printed) == (0, [], False), printed.decode()
+    project = load(folder / "shop")
+    assert (project.spec.notify, project.secrets().values["NOTIFY_URLS"]) == (True, ADDRESS)
+    assert project.spec.sidecars["backup"].repository == str(folder / "kept")
+
+
+def test_redis_takes_another_port_if_its_own_is_in_use(haop, folder):
+    with socket.socket() as holder:
+        with suppress(OSError):  # then another program has it
+            holder.bind(("127.0.0.1", 6379))
+            holder.listen()
+        assert haop(*INIT).code == 0
+    assert load(folder / "shop").spec.sidecars["redis"].port > 6379

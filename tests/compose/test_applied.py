@@ -1,0 +1,150 @@
+"""What runs is what `haop up` applied, whatever happens to the project's folder."""
+
+import json
+import re
+import shutil
+
+import pytest
+
+from haop.guard import process
+from haop.operations.up import up
+from haop.system.waiting import wait_until
+from tests import support
+from tests.compose import stacks
+from tests.guard.conftest import await_healthy, await_primary, await_watching
+from tests.support import Quiet
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with support.folder() as folder, stacks.up_and_running(folder / "shop", guard=True) as cluster:
+        support.sql(cluster, "db1", "CREATE TABLE kept AS SELECT generate_series(1, 10) AS n", database="shop")
+        yield cluster.project.root
+
+
+@pytest.fixture
+def shop(shared):
+    cluster = stacks.loaded(shared)
+    await_healthy(cluster)
+    return cluster
+
+
+def edit(cluster, file, pattern, new):
+    path = cluster.project.root / file
+    path.write_text(re.sub(pattern, new, path.read_text(), flags=re.MULTILINE))
+
+
+def work_mem(cluster):
+    return {support.sql(cluster, node, "SHOW work_mem")[0][0] for node in stacks.nodes(cluster)}
+
+
+def test_a_restart_applies_nothing_and_compose_up_after_render_applies_all(shop, haop):
+    edit(shop, "haop.toml", r"^# max_connections = 200.*", 'work_mem = "7MB"')
+    edit(shop, ".env", r"^(\w+_PASSWORD=.*)", r"\1-changed")
+    assert haop("-C", str(shop.project.root), "render").code == 0
+    stacks.compose(shop, "restart")
+    await_healthy(shop)
+    assert work_mem(shop) == {"4MB"}
+
+    stacks.compose(shop, "up", "--detach")
+    changed = stacks.loaded(shop.project.root)
+    await_healthy(changed)
+    wait_until(lambda: work_mem(changed) == {"7MB"}, deadline=30, waiting_for="the reload")
+    await_watching(changed)
+
+
+def test_salvage_works_after_stack_was_deleted_and_written_again(shop):
+    stack, old = shop.project.stack, support.primary_of(shop)
+    await_watching(shop)
+    shutil.copytree(stack, copy := stack.with_name("copy"))
+    shutil.rmtree(stack)
+    copy.rename(stack)
+    ((sender,),) = support.sql(shop, old, "SELECT pid FROM pg_stat_replication")
+    stacks.execute(shop, old, f"kill -STOP {sender}", user="postgres")
+    support.sql(shop, old, "CREATE TABLE last AS SELECT generate_series(1, 100)")
+    shop.runtime.kill(old)
+    assert support.sql(shop, await_primary(shop, but=old), "SELECT count(*) FROM last") == [(100,)]
+
+
+@pytest.mark.parametrize("file", ["haop.toml", ".env"])
+@pytest.mark.parametrize("how", ["broken", "missing"])
+def test_commands_that_look_use_the_applied_copy_if(shop, haop, file, how):
+    path, at = shop.project.root / file, ("-C", str(shop.project.root))
+    text, guard = path.read_bytes(), process.running_guard(shop.project)
+    path.unlink() if how == "missing" else path.write_text("[cluster\n")
+    try:
+        for command in ("status", "logs --tail 1", "events", "guard status"):
+            done = haop(*at, *command.split())
+            assert (done.code, "uses the configuration of the last haop up" in done.err) == (0, True), done
+        assert stacks.haop_subprocess(shop.project.root, "psql", "--superuser", "-Atc", "SELECT 7").out == "7\n"
+        assert haop(*at, "up").code == 2
+        path.unlink(missing_ok=True)
+        assert f"wrote {file}" in haop(*at, "join").out
+        assert path.read_bytes() == text
+    finally:
+        path.touch(mode=0o600)
+        path.write_bytes(text)
+    assert process.running_guard(shop.project) == guard
+
+
+def test_a_renamed_folder_needs_at_most_up_and_restarts_no_node(shop, haop):
+    root, started = shop.project.root, stacks.start_times(shop)
+    renamed = root.rename(root.with_name("renamed"))
+    try:
+        assert haop("-C", str(renamed), "status").code == haop("-C", str(renamed), "up", "--yes").code == 0
+        assert (stacks.start_times(shop), root.exists()) == (started, False)
+    finally:
+        renamed.rename(root)
+
+
+def test_join_writes_a_deleted_folder_again_also_while_the_cluster_is_down(shop, haop):
+    root, name = shop.project.root, shop.project.spec.name
+    files = {each: (root / each).read_bytes() for each in ("haop.toml", ".env", ".haop/tls/ca.key")}
+    assert haop("-C", str(root), "down").code == 0
+    shutil.rmtree(root)
+    assert "there is no cluster" in haop("join", str(root), "--name", f"{name}x").err
+    assert haop("join", str(root), "--name", name).code == 0
+    assert {each: (root / each).read_bytes() for each in files} == files
+    assert {(root / each).stat().st_mode & 0o777 for each in (".env", ".haop/tls/ca.key")} == {0o600}
+    assert haop("-C", str(root), "up").code == 0
+    assert json.loads(haop("-C", str(root), "events", "--json").out.splitlines()[0])["action"] == "init"
+
+
+def test_up_resets_a_password_that_nobody_knows_and_keeps_the_authority(shop, haop):
+    root, primary, started = shop.project.root, support.primary_of(shop), stacks.start_times(shop)
+    authority = (shop.project.tls / "ca.crt").read_bytes()
+    support.sql(shop, primary, "ALTER ROLE postgres PASSWORD 'forgotten'")
+    shutil.rmtree(shop.project.state)
+    edit(shop, ".env", r"^(\w+_PASSWORD)=.*", r"\1=chosen-anew-\1")
+    assert (done := haop("-C", str(root), "up")).code == 0, done
+    shop = stacks.loaded(root)
+    assert support.sql(shop, primary, "SELECT count(*) FROM kept", database="shop") == [(10,)]
+    assert support.sql(shop, primary, "SELECT DISTINCT auth_method FROM pg_hba_file_rules") == [("scram-sha-256",)]
+    assert (shop.project.tls / "ca.crt").read_bytes() == authority
+    assert {**stacks.start_times(shop), "guard": ""} == {**started, "guard": ""}
+
+
+def test_a_node_with_init_scripts_restarts_without_their_folder(folder):
+    def with_scripts(cluster):
+        (cluster.project.root / "initdb.d").mkdir()
+        (cluster.project.root / "initdb.d" / "1.sql").write_text("CREATE TABLE seeded ();")
+        edit(cluster, "haop.toml", "^# init_scripts", "init_scripts")
+        return stacks.loaded(cluster.project.root)
+
+    with stacks.up_and_running(folder / "shop", with_scripts) as shop:
+        shutil.rmtree(shop.project.root / "initdb.d")
+        stacks.docker("restart", stacks.container(shop, "db1"))
+        stacks.await_streaming(shop, "db1", "db2")
+        assert support.sql(shop, "db1", "TABLE seeded", database="shop") == []
+
+
+def test_without_a_home_the_records_stay_in_the_folder_and_doctor_says_so(folder, haop, monkeypatch):
+    monkeypatch.setattr("haop.runtimes.compose.machine.obstacle", lambda _: "Docker runs in a virtual machine")
+    made = support.make_project(folder / "shop", runtime="compose", guard=True, service=True)
+    with stacks.cleaned_up(made):
+        assert "guard-not-a-service" in {each.code for each in up(made, Quiet()).findings}
+        assert (made.project.records, made.project.home.exists()) == (made.project.state, False)
+        assert not process.running_guard(made.project).is_service
+        assert "the guard's records and configuration" in haop("-C", "shop", "doctor", "--json").out
+        (made.project.root / "haop.toml").rename(folder / "away")
+        assert haop("-C", "shop", "status").code == haop("-C", "shop", "join").code == 0

@@ -1,0 +1,175 @@
+"""A stack that only Docker Compose has started outlives haop, its folder, a power cut and its primary."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from haop.guard import config as guard
+from haop.project.placement import home_of
+from haop.system.clock import moment
+from haop.system.files import built, shipped
+from haop.system.waiting import wait_until
+from tests.applications.clients import PASSWORD, Miniflux
+from tests.applications.installation import HERE
+from tests.applications.writers import writing
+from tests.compose.stacks import docker
+from tests.conftest import require_hosts
+from tests.hosts import lab
+from tests.monitoring.receiver import Receiver
+
+IMAGE = "postgres:18"
+DOCKERD = ("dockerd", "--storage-driver", "overlay2")  # with bridges, unlike that of a host of Patroni
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.mark.core("patroni")
+@pytest.mark.timeout(600)
+def test_stack_survives_without_haop_and_its_folder(folder):
+    require_hosts()
+    with lab.hosts(1, images(), DOCKERD) as (host,), Receiver(host.gateway).running() as receiver:
+        owner, client, acknowledged = Owner(host, folder), Miniflux(), set()
+        with owner.cleaned_up():
+            owner.install_haop()
+            files = start_with_compose_alone(owner, receiver)
+            start_miniflux(owner, client, files[".env"])
+            await_redundancy(owner, "db1")
+            client.write("Before the power cut")
+
+            owner.delete("shop", "installed")
+            host.power_off()
+            booted = moment().seconds
+            host.start()
+            wait_until(client.answers, deadline=90, pause=0.2, waiting_for="Miniflux to answer after the power cut")
+            await_redundancy(owner, "db1")
+            wait_until(lambda: watches(owner, booted), deadline=60, pause=0.2, waiting_for="the guard to watch")
+
+            with writing(client, "failover", acknowledged):
+                sender = owner.sql("db1", "SELECT pid FROM pg_stat_replication")
+                owner.run("docker", "exec", "--user", "postgres", "shop-db1-1", "sh", "-c", f"kill -STOP {sender}")
+                for number in range(20):
+                    client.write(text := f"Only on db1 {number}")
+                    acknowledged.add(text)
+                assert owner.sql("db2", "SELECT count(*) FROM categories WHERE title LIKE 'Only on%'") == "0"
+                owner.run("docker", "kill", "shop-db1-1")
+            assert acknowledged | {"Before the power cut"} <= client.read()
+            message = "shop: db2 is the primary now"
+            wait_until(lambda: message in receiver.titles(), deadline=60, pause=0.2, waiting_for="the alert")
+            await_redundancy(owner, "db2")
+            assert [*folder.iterdir()] == [], "nothing has needed or written the folder"
+
+            owner.install_haop()
+            owner.haop("join", "shop")
+            assert {name: (folder / "shop" / name).read_text() for name in files} == files
+            assert json.loads(owner.haop("-C", "shop", "status", "--json"))["primary"] == "db2"
+            assert re.search(r"init done.*guard failover db2 done", owner.haop("-C", "shop", "events"), re.DOTALL)
+
+
+def images():
+    """A test host reaches no mirror, so it gets the images that Compose would build."""
+    own, endpoint = guard.image(), shipped("compose") / "endpoint"
+    tags = own["image"], built("haop-endpoint", endpoint / "Dockerfile", base=IMAGE), "haop-test-miniflux"
+    docker("build", "--force-rm", "--tag", tags[0], "--build-arg", "PROMETHEUS=no", str(guard.image_folder()))
+    docker("build", "--force-rm", "--tag", tags[1], "--build-arg", f"BASE={IMAGE}", str(endpoint))
+    docker("build", "--force-rm", "--tag", tags[2], str(HERE / "miniflux"))
+    return [IMAGE, *tags]
+
+
+class Owner:
+    """A shell on the host."""
+
+    def __init__(self, host, folder):
+        self.host, self.folder, self.cluster_id = host, folder, ""
+
+    def run(self, *argv, **variables):
+        command = (*self.host.inside, "env", f"--chdir={self.folder}", *argv)
+        environment = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"} | variables
+        done = subprocess.run(
+            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0, f"{argv}: {done.stdout}{done.stderr}"
+        return done.stdout.strip()
+
+    def install_haop(self):
+        for name in ("haop", "templates", "compose"):
+            shutil.copytree(ROOT / name, self.folder / "installed" / name)
+
+    def haop(self, *words):
+        return self.run(sys.executable, "-P", "-m", "haop", *words, PYTHONPATH=str(self.folder / "installed"))
+
+    def delete(self, *names):
+        for name in names:
+            shutil.rmtree(self.folder / name)
+
+    def sql(self, node, statement):
+        script = 'PGPASSWORD=$(cat /run/secrets/superuser_password) psql -XAt -h 127.0.0.1 -U postgres -d app -c "$0"'
+        return self.run("docker", "exec", f"shop-{node}-1", "sh", "-c", f"{script} || true", statement)
+
+    @contextmanager
+    def cleaned_up(self):
+        try:
+            yield
+        except BaseException:
+            script = "docker ps -a; for each in haop_apply guard notify db1 db2; do docker logs shop-$each-1 2>&1; done"
+            print(self.run("sh", "-c", f"{script}; true"))
+            raise
+        finally:
+            self.host.power_off()
+            if home := home_of(self.cluster_id):  # the host shares that folder with this machine
+                shutil.rmtree(home, ignore_errors=True)
+
+
+def start_with_compose_alone(owner, receiver):
+    """Returns the files that are not rendered."""
+    owner.haop("init", "shop", "--postgres", "18")
+    project = owner.folder / "shop"
+    config = re.sub(r"(?ms)(^\[redis\].*?enabled = )true", r"\1false", (project / "haop.toml").read_text())
+    (project / "haop.toml").write_text(config.replace("# [notify]", "[notify]"))
+    env = f"{(project / '.env').read_text()}NOTIFY_URLS={receiver.url}\n"
+    (project / ".env").write_text(env)
+    owner.cluster_id = value(env, "CLUSTER_ID")
+    owner.haop("-C", "shop", "render")
+    owner.run("docker", "compose", "--env-file", "shop/.env", "-f", "shop/stack/compose.yaml", "up", "--detach")
+    return {
+        name: (project / name).read_text() for name in ("haop.toml", ".env", ".haop/tls/ca.crt", ".haop/tls/ca.key")
+    }
+
+
+def start_miniflux(owner, client, env):
+    variables = {
+        "DATABASE_URL": f"postgres://app:{value(env, 'DATABASE_PASSWORD')}@db/app?sslmode=require",
+        "RUN_MIGRATIONS": "1",
+        "CREATE_ADMIN": "1",
+        "ADMIN_USERNAME": "admin",
+        "ADMIN_PASSWORD": PASSWORD,
+    }
+    options = ("--detach", "--restart", "unless-stopped", "--network", "shop", "--publish", "8080:8080")
+    owner.run("docker", "run", *options, *(f"--env={name}" for name in variables), "haop-test-miniflux", **variables)
+    client.host, client.port = owner.host.address, 8080
+    wait_until(client.answers, deadline=120, pause=0.2, waiting_for="Miniflux to answer")
+    # With a password, Miniflux computes a bcrypt hash for each request.
+    owner.sql("db1", "INSERT INTO api_keys (user_id, token, description) VALUES (1, 'of-the-journey', 'journey')")
+    client.headers = {"X-Auth-Token": "of-the-journey"}
+
+
+def await_redundancy(owner, primary):
+    streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+    wait_until(lambda: owner.sql(primary, streaming) == "1", deadline=90, pause=0.5, waiting_for="a streaming standby")
+
+
+def watches(owner, since):
+    """Whether the guard has seen the primary since that time."""
+    if not (status := home_of(owner.cluster_id) / "guard" / "state.json").exists():
+        return False
+    seen = json.loads(status.read_text())
+    return (seen["primary"], seen["doing"]) == ("db1", "watches") and seen["beat"] > since
+
+
+def value(env, key):
+    return re.search(rf"(?m)^{key}=(.*)", env)[1]
