@@ -20,7 +20,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
-from haop.operations import down, init, render
+from haop.operations import down, init, placement, render
 from haop.operations.init import InitOptions
 from haop.project import CONFIG, ENV, rendering
 from haop.system.clock import SYSTEM_CLOCK
@@ -85,6 +85,7 @@ def _new_project(source: Cluster, folder: Path, options: Options) -> Iterator[Cl
         raise Refused(f"{folder} is inside the project", hint="name a folder beside it, such as ../staging")
     cluster = Cluster.of(init.write_project(folder, _files(source, folder, options)))
     try:
+        cluster = placement.for_render(cluster)
         yield cluster
     except BaseException:
         with suppress(HaopError):

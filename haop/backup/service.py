@@ -83,11 +83,11 @@ class BackupService:
         """
         arguments = ("state", *(["alone"] if nowait else []))
         found = repository.parse(self.run(*arguments).splitlines())
-        if found.format != repository.FORMAT:
-            if self.cluster.project.spec.hosts:
-                raise Refused("the backup service has the script of an older haop", hint="update it: haop up")
+        if found.format != repository.FORMAT and not self.cluster.project.spec.hosts:  # it runs from `stack/`
             render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
             found = repository.parse(self.run(*arguments).splitlines())
+        if found.format != repository.FORMAT:
+            raise Refused("the backup service has the script of an older haop", hint="update it: haop up")
         if found.folder != self.archive.repository and not self.subrepository:
             raise Refused(f"the backup service still uses {found.folder}", hint="apply haop.toml: haop up")
         return found

@@ -38,6 +38,8 @@ def watch(found: project.Project) -> None:
     form = "UTC [%(process)d] %(levelname)s:  haop: " if is_service else ""  # what `haop logs` reads
     logging.basicConfig(format=f"%(asctime)s.%(msecs)03d {form}%(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     _LOG.setLevel(logging.INFO)
+    if is_service:
+        own_container.beat(process.STALLED_SECONDS)
     with priority.raised() as (granted, lateness), _until_signal() as stop:
         if is_service and not _await_turn(found, stop):
             return

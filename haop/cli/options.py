@@ -24,6 +24,7 @@ _WORK_FROM_APPLIED = {
     "guard status", "guard pause", "guard resume", "guard stop", "backup list", "salvage list", "drill list",
     "drill history", "drill show",
 }  # fmt: skip
+_STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}
 
 
 def _complete_node(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -79,6 +80,12 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
         raise Refused(
             f"the cluster's records in {project.home} belong to another user", hint="take them over: haop join"
         )
+    # `up` and `render` find out whether the cluster can have a home.
+    if project.is_home_closed and (changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD):
+        raise Refused(
+            f"you may not enter {project.home}, which has the cluster's records",
+            hint="join the group of Docker's socket, and log in again: sudo usermod -aG docker $USER",
+        )
     if changing:
         ctx.with_resource(locks.held(project, changing))
         if ctx.info_name not in {"upgrade", "down"}:
@@ -117,7 +124,7 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, applied: bool = F
     become_owner(root, (root / project.CONFIG).resolve())
     if applied:
         return project.load_applied(root) or project.load(root)
-    if ctx.command_path.partition(" ")[2] not in _WORK_FROM_APPLIED or ctx.params.get("fix"):
+    if _command(ctx) not in _WORK_FROM_APPLIED or ctx.params.get("fix"):
         return project.load(root)
     try:
         loaded = project.load(root)
@@ -128,9 +135,14 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, applied: bool = F
             raise
         from haop.cli.output.console import warn
 
-        warn(f"{error.message}; this command uses the configuration of the last haop up", error.hint)
+        applied_to = f"that the last haop up applied to {fallback.spec.name}"
+        warn(f"{error.message}; this command uses the configuration {applied_to}", error.hint)
         return fallback
     return loaded
+
+
+def _command(ctx: typer.Context) -> str:
+    return ctx.command_path.partition(" ")[2]
 
 
 def become_owner(folder: Path, *more: Path) -> None:

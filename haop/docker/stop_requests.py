@@ -7,17 +7,25 @@ from contextlib import closing
 
 from haop.docker.engine import connect, translate_errors
 from haop.docker.exits import close_when
+from haop.model.service import Request
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
+_REPLACES = "com.docker.compose.replace"
 
 
-def stop_requests(project: str, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, bool]]:
+def stop_requests(project: str, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
     """Implements `Runtime.stop_requests` for nodes, whose stop signal is SIGINT."""
-    filters = {"label": [f"{_PROJECT}={project}"], "event": ["kill", "start"]}
+    filters = {"label": [f"{_PROJECT}={project}"], "event": ["create", "kill", "start"]}
     with closing(connect()) as client, translate_errors("read Docker's events"):  # a stream blocks its connection
         stream = client.events(decode=True, filters=filters)
         threading.Thread(target=close_when, args=(stream, until), daemon=True).start()
         for event in stream:
-            attributes, is_start = event["Actor"]["Attributes"], event["Action"] == "start"
-            if attributes.get(_SERVICE) in names and (is_start or attributes.get("signal") == str(int(signal.SIGINT))):
-                yield attributes[_SERVICE], not is_start
+            attributes, action = event["Actor"]["Attributes"], event["Action"]
+            if (name := attributes.get(_SERVICE)) not in names:
+                continue
+            if action == "start":
+                yield name, Request.START
+            elif action == "kill" and attributes.get("signal") == str(int(signal.SIGINT)):
+                yield name, Request.STOP
+            elif action == "create" and _REPLACES in attributes:
+                yield name, Request.REPLACE

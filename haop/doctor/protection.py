@@ -111,6 +111,8 @@ def _boot(facts: Facts) -> Iterator[Obstacle]:
         yield "the guard is turned off", "set enabled = true under [guard] in haop.toml, then: haop up"
     if facts.protection.boot:
         yield facts.protection.boot
+    endless = (each for each in facts.finding_codes.get("guard-paused", ()) if each.severity is not Severity.INFO)
+    yield from ((each.message, each.hint or "haop status") for each in endless)
 
 
 def _backups(facts: Facts) -> Iterator[Obstacle]:

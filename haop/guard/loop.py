@@ -40,7 +40,7 @@ from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.project import CONFIG, applied, guard_hold, intent
+from haop.project import CONFIG, applied, guard_hold, intent, records_of
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.unreplicated import statistics
@@ -136,7 +136,7 @@ class Guard:
     def _run_monitoring(self) -> None:
         """Run metrics and notifications in a separate process, so that they cannot delay a failover."""
         project = self._cluster.project
-        folder = project.records if project.records != project.state else project.root
+        folder = project.root if records_of(project.root) == project.records else project.records
         program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(folder))
         environment = process.inherited_environment()
         for _ in programs.stream(("nice", "-n", "15", *program), _LOG.warning, environment=environment):

@@ -15,13 +15,14 @@ from pathlib import PurePosixPath
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.observations import View
-from haop.model.service import State
+from haop.model.service import Request, State
 from haop.project import guard_hold
 from haop.system.clock import scaled
 
 _LOG = logging.getLogger(__name__)
-_OTHER_REQUESTS_SECONDS = 0.2  # after the request to one node, for those to the others
+_OTHER_REQUESTS_SECONDS = 0.4  # after the request to one node, for those to the others
 _REQUEST_SECONDS = 1.0  # after a clean exit, for its request: Docker may report that later than the kernel the exit
+_REPLACE_SECONDS = 3.0  # after Compose has created the next container of a node, for its request to stop this one
 _CHECK_SECONDS = 1.0
 _START_SECONDS = 30.0  # after the start of one node, for the others
 _ALIVE = {State.RUNNING, State.PAUSED}
@@ -34,6 +35,7 @@ class Stops:
         self._cluster = cluster
         self._nodes = [node.name for node in cluster.project.spec.nodes]
         self._requested: dict[str, float] = {}  # when each node was asked to stop, until it starts again
+        self._replaced_at = dict.fromkeys(self._nodes, -math.inf)
         self._is_deciding = False
         self._is_unrecorded = False  # the disk was too full for the pause
         self._checked_at, self._started_at = 0.0, math.inf
@@ -41,11 +43,14 @@ class Stops:
     def watch(self, until: threading.Event, wake: Callable[[], None]) -> None:
         """Read Docker's events, until the event is set or Docker stops."""
         try:
-            for name, is_request in self._cluster.runtime.stop_requests(self._nodes, until):
-                if is_request:
+            for name, request in self._cluster.runtime.stop_requests(self._nodes, until):
+                if request is Request.STOP:
                     self._is_deciding, self._requested[name] = True, time.monotonic()
                     self._pause_if_all_stop()
+                elif request is Request.REPLACE:
+                    self._replaced_at[name] = time.monotonic()
                 else:
+                    self._replaced_at[name] = -math.inf
                     self._requested.pop(name, None)
                     self._cluster.runtime.remember(name)
                 self._is_deciding = False
@@ -58,9 +63,13 @@ class Stops:
 
     def _pause_if_all_stop(self) -> None:
         project, runtime = self._cluster.project, self._cluster.runtime
-        if guard_hold.reason(project):  # haop's own commands stop nodes, too
+        pause = guard_hold.paused(project)
+        # haop's own commands stop nodes, too. At the end of a timed pause the guard would start the nodes.
+        if guard_hold.command(project) or (pause and not pause.until):
             return
-        if all(name in self._requested or runtime.state(name).state not in _ALIVE for name in self._nodes):
+        now = time.monotonic()
+        due = {*self._requested, *(name for name, at in self._replaced_at.items() if now - at < _REPLACE_SECONDS)}
+        if all(name in due or runtime.state(name).state not in _ALIVE for name in self._nodes):
             _LOG.info("Docker stops all nodes: the guard waits until they are started again")
             try:
                 guard_hold.pause(project, None, guard_hold.STOPPED)

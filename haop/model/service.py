@@ -144,6 +144,14 @@ class LastExit:
 ENDED = "its process ended"
 
 
+class Request(StrEnum):
+    """What somebody has asked Docker to do with a node."""
+
+    STOP = "stop"
+    START = "start"
+    REPLACE = "replace"  # Compose has created its next container, and will stop this one
+
+
 @dataclass(frozen=True, slots=True)
 class Exit:
     """The exit of a service's process, reported by the runtime at once."""

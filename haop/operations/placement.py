@@ -10,8 +10,6 @@ from haop.project.placement import Placement
 from haop.runtimes.compose import machine
 from haop.system.progress import Progress
 
-_NOT_MOVED = "haop up has not yet moved the guard's records"
-
 
 def for_up(cluster: Cluster, progress: Progress) -> Cluster:
     """The cluster with the best placement; what did not work at the last `haop up` is tried again."""
@@ -20,21 +18,19 @@ def for_up(cluster: Cluster, progress: Progress) -> Cluster:
 
 def for_render(cluster: Cluster) -> Cluster:
     """The cluster with a placement that `docker compose up` can start. Only `haop up` moves a guard that has run."""
-    project = cluster.project
     if cluster.deployment is not COMPOSE:
         return cluster
-    best, before = _best(cluster, None), project.placement
-    has_run = project.records == project.state and any((project.state / "guard" / n).exists() for n in ("lock", "last"))
-    no_home = best.no_home or before.no_home or (_NOT_MOVED if has_run else None)
+    best, before = _best(cluster, None), cluster.project.placement
+    no_home = best.no_home or before.no_home
     return adopt(cluster, replace(best, no_home=no_home, no_service=no_home or best.no_service or before.no_service))
 
 
 def adopt(cluster: Cluster, chosen: Placement) -> Cluster:
     """Store a placement; returns the cluster with it."""
-    if chosen == cluster.project.placement:
-        return cluster
-    placement.write(cluster.project.records, chosen)
-    return Cluster.of(load(cluster.project.root))
+    project = cluster.project
+    if chosen != project.placement or not (project.records / placement.FILE).exists():
+        placement.write(project.records, chosen)
+    return cluster if chosen == project.placement else Cluster.of(load(project.root))
 
 
 def _best(cluster: Cluster, progress: Progress | None) -> Placement:

@@ -9,6 +9,7 @@ from haop.cluster.feature import planned_stop, prepare_switchover
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
 from haop.operations import render, sizing, status
+from haop.project import applied
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -25,6 +26,8 @@ def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
     cluster.runtime.check(cluster.settings())
     sizing.require_memory(cluster.project.spec)
     render.write(cluster.project, cluster.stack())
+    if cluster.deployment.has_guard:
+        applied.stage(cluster.project)
     runtime, services = cluster.runtime, cluster.services()
     sidecars = {name: runtime.state(name).state for name, each in services.items() if each.kind is Kind.SIDECAR}
     # One that is new, or has a new host, is left to `haop up`: nothing here would start it.

@@ -15,6 +15,7 @@ from haop.model.server import Fork
 from haop.model.settings import quorum
 from haop.postgres.connection import BoundedConnection, query
 from haop.postgres.observe import forks
+from haop.postgres.settings import rejection
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.progress import Work
 from haop.system.waiting import wait_until
@@ -27,6 +28,7 @@ _BACKUP_PREFIX = "haop.before_"
 # A web request's query blocks replay for less than this, and may finish.
 _GRACE_SECONDS = 0.05
 _SUMMARIZER_SECONDS = 0.25
+_RELOAD_SECONDS = 5.0
 _OVERRIDDEN = ("recovery_min_apply_delay", "restore_command", "summarize_wal")
 _AUTO_CONF = """
 SELECT name, setting FROM pg_file_settings
@@ -179,7 +181,7 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
     `restore_overrides`.
 
     Raises:
-        HaopError: the folder's name cannot be written in a setting.
+        HaopError: the folder's name cannot be written in a setting, or the server does not load it.
     """
     if not str(folder).isprintable():
         hint = "rename the project's folder"
@@ -191,18 +193,30 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
     path = shlex.quote(f"{folder}/").replace("%", "%%")
     conninfo = upstream(connection)
     _stop_summarizer(connection)
-    override(
-        connection,
-        "restore_command",
-        f'for file in {path}%f {path}%f.partial; do test -f "$file" || continue; {restore}; done; exit 1',
-    )
+    command = f'for file in {path}%f {path}%f.partial; do test -f "$file" || continue; {restore}; done; exit 1'
+    override(connection, "restore_command", command)
     if is_delayed(connection):
         override(connection, "recovery_min_apply_delay", "0")
     _set(connection, primary_conninfo="")
     try:
+        _await_loaded(connection, "restore_command", command)
         yield
     finally:
         _set(connection, primary_conninfo=conninfo)
+
+
+def _await_loaded(connection: BoundedConnection, name: str, value: str) -> None:
+    """`pg_reload_conf` only sends a signal. A server that cannot read one of its files keeps all its settings."""
+
+    def is_loaded() -> bool:
+        return connection.execute("SELECT current_setting(%s)", [name]).fetchone() == (value,)
+
+    try:
+        wait_until(is_loaded, deadline=_RELOAD_SECONDS, pause=0.002, waiting_for="the standby to reload its settings")
+    except DeadlineExceeded as error:
+        if why := rejection(connection):
+            raise HaopError(f"the standby rejects its settings: {why}", hint="haop doctor") from error
+        raise
 
 
 def _stop_summarizer(connection: BoundedConnection) -> None:

@@ -49,9 +49,9 @@ def reload_stale(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
     def reloaded() -> Mapping[str, str] | None:
         # A new session each time: it starts with the server's current settings.
         with connected(endpoint, login) as connection:
-            if wrong := connection.execute(_CONFIG_ERRORS).fetchone():
+            if wrong := rejection(connection):
                 hint = "compare the files with haop.toml: haop render --check"
-                raise HaopError(f"the server at {endpoint} rejects its settings: {wrong[0]}", hint=hint)
+                raise HaopError(f"the server at {endpoint} rejects its settings: {wrong}", hint=hint)
             loaded = connection.execute("SELECT pg_conf_load_time()").fetchone()
         return _values(endpoint, login) if loaded and loaded[0] > before else None
 
@@ -59,6 +59,12 @@ def reload_stale(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
         reloaded, deadline=_RELOAD_SECONDS, pause=0.01, waiting_for=f"the server at {endpoint} to reload its settings"
     )
     return tuple(Pending(name, values.get(name, ""), value) for name, value in now.items() if values.get(name) != value)
+
+
+def rejection(connection: BoundedConnection) -> str | None:
+    """Why the server cannot load its configuration files; None if it can."""
+    row = connection.execute(_CONFIG_ERRORS).fetchone()
+    return row[0] if row else None
 
 
 def pending(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:

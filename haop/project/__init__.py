@@ -131,6 +131,13 @@ class Project:
         return _records(self.root, self.home)
 
     @property
+    def is_home_closed(self) -> bool:
+        """Whether this user may not look for the home, and so would neither see the guard's records nor change them."""
+        homes = placements.HOMES
+        is_needed = self.home is not None and not self.placement.no_home
+        return is_needed and homes.is_dir() and not os.access(homes, os.X_OK, effective_ids=True)
+
+    @property
     def is_home_foreign(self) -> bool:
         """Whether the home belongs to another user, so that this one would not share the guard's locks."""
         if not (self.home and os.path.isdir(self.home)):  # noqa: PTH112 - it never raises
@@ -380,15 +387,26 @@ def load(start: Path) -> Project:
 
     Raises:
         BadConfiguration: the file is not TOML, or a key in it is not valid.
-        Refused: there is no project, or other users can change its files.
+        Refused: there is no project, other users can change its files, or its cluster has another name.
     """
     root = _trusted(find(start))
     document = _document(root / CONFIG)
-    home = _home(root) if _spec(root / CONFIG, document).deployment is COMPOSE else None
+    declared = _spec(root / CONFIG, document)
+    home = _home(root) if declared.deployment is COMPOSE else None
+    if home and (former := placements.name_of(home)) not in {None, declared.name}:
+        raise former_name(str(former), declared.name)  # in a copied folder, too: it must not share the home
     with suppress(OSError):  # a full disk, or a user who may only read: the next command does it
         records.gather(root / STATE, _records(root, home))
-    placement = placements.read(_records(root, home))
+    placement = placements.read(_records(root, home)) if declared.deployment is COMPOSE else _DEFAULT_PLACEMENT
     return Project(root, _spec(root / CONFIG, document, placement), home, placement)
+
+
+def former_name(former: str, name: str) -> Refused:
+    """The refusal of a cluster whose name was changed."""
+    return Refused(
+        f"the volumes of this cluster have its former name {former}; as {name} it would start empty",
+        hint=f'set name = "{former}" in {CONFIG}; for a new cluster, run haop init in another folder',
+    )
 
 
 def load_applied(start: Path) -> Project | None:

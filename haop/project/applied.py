@@ -25,7 +25,7 @@ _KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", f"{STATE}/adopt.json", f"{STAT
 
 
 def stage(project: Project) -> None:
-    """Take the configuration from the folder. `haop up` or `docker compose up` applies it; no other command does."""
+    """Take the configuration from the folder; whatever creates the services next applies it."""
     patterns = (CONFIG, ENV, f"{TLS}/*.crt", f"{TLS}/*.key", *_KEPT_FOR_JOIN)
     files = {
         str(path.relative_to(project.root)): path.read_bytes() for each in patterns for path in project.root.glob(each)

@@ -1,7 +1,7 @@
 """Mutual exclusion between commands and the guard, and pauses of the guard.
 
-The right to move the primary is a kernel lock (`.haop/guard/acting`). A command that may stop a primary on purpose
-holds it while it runs; the guard takes it for each action. It is released when its holder exits.
+The right to move the primary is a kernel lock (`guard/acting` among the records). A command that may stop a primary on
+purpose holds it while it runs; the guard takes it for each action. It is released when its holder exits.
 """
 
 import json
@@ -123,8 +123,13 @@ def reason(project: Project) -> str | None:
     """Why the guard may not act now; None if it may."""
     if pause := paused(project):
         return f"paused {pause.summary}"
+    return f"`haop {running}` is running" if (running := command(project)) else None
+
+
+def command(project: Project) -> str | None:
+    """The running command that has the right to move the primary."""
     record = holder(project)
-    return f"`haop {record.get('command')}` is running" if record and record.get("command") != _GUARD else None
+    return str(record.get("command")) if record and record.get("command") != _GUARD else None
 
 
 def will_act(project: Project) -> bool:

@@ -5,6 +5,7 @@ reasons say why not.
 """
 
 import json
+import os
 import re
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -15,6 +16,8 @@ from haop.system import state_file
 HOMES = Path("/var/lib/haop")
 DEFAULT_SOCKET = "/var/run/docker.sock"
 FILE = "placement.json"
+_NOT_MOVED = "haop up has not yet moved the guard's records"
+_TRACES_OF_A_START = ("guard/lock", "guard/last", "secrets/superuser_password")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,12 +46,21 @@ def home_of(cluster_id: str) -> Path | None:
     return HOMES / cluster_id if re.fullmatch(r"[A-Za-z0-9_-]{1,64}", cluster_id) else None
 
 
+def name_of(home: Path) -> str | None:
+    """The name of the cluster that has this home; None if there is none."""
+    try:
+        return (home / "name").read_text(encoding="utf-8").strip() or None
+    except OSError:
+        return None
+
+
 def read(folder: Path) -> Placement:
-    """The placement that is stored in a folder; the default if there is none."""
+    """The placement that is stored in a folder. A cluster that an earlier release has started has none, and no home."""
     try:
         return Placement(**json.loads((folder / FILE).read_bytes()))
     except (OSError, ValueError, TypeError):
-        return Placement()
+        has_run = folder.parent != HOMES and any(os.path.exists(folder / name) for name in _TRACES_OF_A_START)  # noqa: PTH110 - it never raises
+        return Placement(no_home=_NOT_MOVED, no_service=_NOT_MOVED) if has_run else Placement()
 
 
 def encoded(placement: Placement) -> bytes:

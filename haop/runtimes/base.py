@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from haop.errors import HaopError, Refused
 from haop.model.finding import Gap
-from haop.model.service import DiskFacts, Endpoint, Exit, Job, LastExit, LogLine, Service, ServiceState
+from haop.model.service import DiskFacts, Endpoint, Exit, Job, LastExit, LogLine, Request, Service, ServiceState
 from haop.runtimes import work
 from haop.system.progress import Work
 
@@ -216,8 +216,8 @@ class Runtime(Protocol):
         """Whether a running sidecar has got secrets that it reads only at its start."""
         return False
 
-    def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, bool]]:
-        """Report each node that is asked to stop (True) or started (False); only for a deployment `in_containers`.
+    def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
+        """Report what others ask Docker to do with these nodes; only for a deployment `in_containers`.
 
         Raises:
             HaopError: they cannot be observed, now or any more.

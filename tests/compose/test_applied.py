@@ -75,7 +75,7 @@ def test_commands_that_look_use_the_applied_copy_if(shop, haop, file, how):
     try:
         for command in ("status", "logs --tail 1", "events", "guard status"):
             done = haop(*at, *command.split())
-            assert (done.code, "uses the configuration of the last haop up" in done.err) == (0, True), done
+            assert (done.code, "uses the configuration that the last haop up applied" in done.err) == (0, True), done
         assert stacks.haop_subprocess(shop.project.root, "psql", "--superuser", "-Atc", "SELECT 7").out == "7\n"
         assert haop(*at, "up").code == 2
         path.unlink(missing_ok=True)
@@ -85,6 +85,30 @@ def test_commands_that_look_use_the_applied_copy_if(shop, haop, file, how):
         path.touch(mode=0o600)
         path.write_bytes(text)
     assert process.running_guard(shop.project) == guard
+
+
+def test_a_copy_of_the_folder_with_another_name_or_a_typo_deletes_nothing(shop, haop, folder):
+    copy, started = folder / "copy", stacks.start_times(shop)
+    shutil.copytree(shop.project.root, copy, symlinks=True)
+    text = (copy / "haop.toml").read_text()
+    for config, words in ((text.replace(f'"{shop.project.spec.name}"', '"staging"', 1), "former name"), ("[", "only with")):
+        (copy / "haop.toml").write_text(config)
+        done = haop("-C", "copy", "down", "--volumes", "--yes")
+        assert (done.code, words in done.err) == (2, True), done
+    assert (stacks.start_times(shop), shop.project.applied.is_dir()) == (started, True)
+
+
+def test_compose_up_starts_an_empty_cluster_after_compose_has_deleted_the_volumes(folder):
+    with stacks.up_and_running(folder / "shop", guard=True) as shop:
+        await_watching(shop)
+        shop.runtime.kill("db1")
+        await_primary(shop, but="db1")
+        stacks.compose(shop, "down", "--volumes")
+        stacks.compose(shop, "up", "--detach")
+        await_healthy(shop)
+        await_watching(shop)
+        shop.runtime.kill("db1")
+        assert await_primary(shop, but="db1") == "db2"
 
 
 def test_a_renamed_folder_needs_at_most_up_and_restarts_no_node(shop, haop):

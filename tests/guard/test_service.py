@@ -54,7 +54,10 @@ def interventions(cluster):
     return [event.action for event in cluster.project.events() if event.action in {"guard failover", "guard repair"}]
 
 
-@pytest.mark.parametrize(("stop", "start"), [("stop", "start"), (None, "restart"), ("down", "up --detach")])
+@pytest.mark.parametrize(
+    ("stop", "start"),
+    [("stop", "start"), (None, "restart"), ("down", "up --detach"), (None, "up --detach --force-recreate")],
+)
 def test_compose_commands_on_the_whole_stack_cause_no_failover_and_no_half_state(either, stop, start):
     await_healthy(either)
     await_watching(either)
@@ -69,6 +72,18 @@ def test_compose_commands_on_the_whole_stack_cause_no_failover_and_no_half_state
     await_watching(either)
     assert (support.primary_of(either), interventions(either)) == (primary, before)
     assert sorted(running_containers(either)) == sorted(all_services)
+
+
+def test_a_timed_pause_that_ends_does_not_start_a_stopped_stack(either):
+    await_healthy(either)
+    await_watching(either)
+    guard_hold.pause(either.project, 8, "a test")
+    stacks.compose(either, "stop")
+    time.sleep(11)
+    assert running_containers(either) == []
+    stacks.compose(either, "start")
+    await_healthy(either)
+    await_watching(either)
 
 
 def test_a_stop_of_the_primary_alone_is_a_failover(either):

@@ -51,6 +51,15 @@ def test_records_move_to_the_home_and_back_without_a_loss(tmp_path, monkeypatch)
     assert (home.exists(), [path for path in state.iterdir() if path.is_symlink()]) == (False, [])
 
 
+def test_a_cluster_that_an_earlier_release_has_started_has_no_home_until_haop_up(tmp_path):
+    assert placement.read(tmp_path) == placement.Placement()
+    (tmp_path / "secrets").mkdir()
+    (tmp_path / "secrets" / "superuser_password").touch()
+    assert "haop up" in placement.read(tmp_path).no_home
+    placement.write(tmp_path, placement.Placement())
+    assert placement.read(tmp_path) == placement.Placement()
+
+
 def test_a_part_of_the_applied_copy_changes_with_one_link(tmp_path):
     part = tmp_path / "applied" / "stack"
     applied.publish(part, {"a": b"1", "b/c": b"1"})

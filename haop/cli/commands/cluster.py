@@ -75,7 +75,7 @@ def up(
     from haop.cli.commands.guard import offer_install
     from haop.cli.commands.setup import warn_about_git_clean
     from haop.cli.output.console import ERR, Steps, warn
-    from haop.operations import render
+    from haop.operations import placement, render
     from haop.operations.up import up as operation
 
     request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
@@ -98,6 +98,7 @@ def up(
     if from_backup:
         from haop.backup.from_backup import begin
 
+        cluster = placement.for_up(cluster, Steps())
         recovery, origin = begin(cluster, request, Steps())
         restore_options.print_result(recovery, as_json=as_json)
     assessment = operation(cluster, Steps(), consent(yes=yes), prune=prune, accept_loss=accept_loss)
@@ -180,6 +181,8 @@ def down(
     cluster = open_cluster(ctx, changing="down")
     kept = ", ".join(cluster.project.spec.adopted.values())
     if volumes:
+        if cluster.project.is_applied:  # this folder may be a copy, which is about to become another cluster
+            raise Refused("data are deleted only with a valid haop.toml and .env", hint="correct them, or: haop join")
         exception = f", except the adopted volume {kept}" if kept else ""
         if backups := [str(each.wal.parent) for each in cluster.project.spec.sidecars.values() if each.wal]:
             exception += f"{' and' if exception else ', except'} the backups in {backups[0]}"

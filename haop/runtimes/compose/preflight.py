@@ -7,6 +7,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop import features
+from haop import project as projects
 from haop.errors import HaopError, OtherVersion, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
@@ -61,10 +62,7 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
             raise Refused(f"{key} in {CONFIG}: there is no folder {project.root / folder}", hint=hint)
     containers.check_all()
     if former := former_name(containers, identity, spec.name):
-        raise Refused(
-            f"the volumes of this cluster have its former name {former}; as {spec.name} it would start empty",
-            hint=f'set name = "{former}" in {CONFIG}; for a new cluster, run haop init in another folder',
-        )
+        raise projects.former_name(former, spec.name)
     for name in (*(node.name for node in spec.nodes), "cluster", *features.sidecars_with_data()):
         containers.volume_exists(name)
     for name, volume in spec.adopted.items():

@@ -4,8 +4,10 @@
 that a node needs are in volumes, so that it also starts without haop, and without the project's folder.
 """
 
+import math
 import os
 import threading
+import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -20,7 +22,19 @@ from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
 from haop.model.config.spec import ClusterSpec, node_image
-from haop.model.service import ENDED, Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
+from haop.model.service import (
+    ENDED,
+    Endpoint,
+    Exit,
+    Job,
+    LastExit,
+    LogLine,
+    Problem,
+    Request,
+    Service,
+    ServiceState,
+    State,
+)
 from haop.project import Project, applied
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
@@ -33,6 +47,7 @@ from haop.runtimes.names import is_node
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
 _GRACE_SECONDS = 10  # Docker's default
+_EVENT_SECONDS = 1.0  # until Docker has reported a request
 
 # The container has the passwords in memory, readable only for the same user; psql needs them in another file format.
 # Ctrl-C goes to psql; the shell keeps running and removes the file.
@@ -95,6 +110,7 @@ class ComposeRuntime(Runtime):
     def __init__(self, project: Project, identity: str) -> None:
         self.stack = Stack(project, identity)
         self._spec = project.spec
+        self._stops_until: dict[str, float] = {}  # until when a request to stop a node is this process's own
 
     @cached_property
     def data(self) -> ContainerData:
@@ -191,10 +207,12 @@ class ComposeRuntime(Runtime):
             found and found["State"]["Running"] and self.stack.creator.needs_restart_for_secrets(service, found)
         )
 
-    def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, bool]]:
+    def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
         from haop.docker.stop_requests import stop_requests  # noqa: PLC0415 - see above
 
-        return stop_requests(self._spec.name, names, until)
+        for name, request in stop_requests(self._spec.name, names, until):
+            if request is Request.START or time.monotonic() > self._stops_until.get(name, 0.0):
+                yield name, request
 
     def _volume(self, name: str) -> str:
         return f"{self._spec.name}_{name}"
@@ -346,7 +364,11 @@ class ComposeRuntime(Runtime):
         if found and found["State"]["Running"]:  # also true while Docker waits to restart it
             self.resume(name)
             if is_node(self._spec, name):
-                self.stack.containers.stop(name, seconds, repeat_signal=True, progress=lambda: self.work(name))
+                self._stops_until[name] = math.inf
+                try:
+                    self.stack.containers.stop(name, seconds, repeat_signal=True, progress=lambda: self.work(name))
+                finally:
+                    self._stops_until[name] = time.monotonic() + _EVENT_SECONDS
             else:  # a sidecar may ignore the signal; nothing is lost
                 self.stack.containers.stop(name, min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS))
 
