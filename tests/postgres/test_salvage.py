@@ -168,6 +168,16 @@ def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster)
     shop.engine.await_streaming(frozenset({old}), 120)
 
 
+def test_a_standby_that_cannot_reload_is_named_as_the_cause_of_the_loss(shop: Cluster) -> None:
+    _, standby = diverge(shop)
+    support.run_shell_on_node(shop, standby, "echo 'no_such_setting = 1' >>\"$PGDATA/postgresql.auto.conf\"")
+    try:
+        (found,) = failover.execute(shop, None, ignore_event).salvaged
+    finally:
+        support.run_shell_on_node(shop, standby, "sed -i /no_such_setting/d \"$PGDATA/postgresql.auto.conf\"")
+    assert (found.complete, "the standby rejects its settings" in found.summary) == (False, True)
+
+
 def accept_no_loss(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the asynchronous cluster like a synchronous one whose commits no longer wait for a standby."""
     usual = PromotionPolicy.of

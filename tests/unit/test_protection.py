@@ -13,7 +13,7 @@ from haop.doctor.facts import ProtectionFacts
 from haop.doctor.protection import answers
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
-from tests.unit.test_doctor import all_stopped, container, healthy_facts, spec, status_finding
+from tests.unit.test_doctor import container, healthy_facts, spec, status_finding
 
 DRILLED = datetime(2026, 1, 31, 12, tzinfo=UTC)
 SIDECARS = {"backup": Archive(repository="/mnt/backups"), "offsite": Offsite(store="bucket")}
@@ -25,6 +25,10 @@ def protected():
     return replace(spec(sidecars=SIDECARS)(healthy_facts("compose")), protection=WORKING)
 
 
+def without_nodes(facts):
+    return replace(facts, assessment=replace(facts.assessment, status=replace(facts.status, nodes=())))
+
+
 def seen(**values):
     return lambda facts: replace(facts, protection=replace(facts.protection, **values))
 
@@ -34,7 +38,7 @@ def seen(**values):
     [
         (lambda facts: facts, set()),
         (status_finding("guard-absent"), {"crashed_server"}),
-        (status_finding("guard-paused"), {"crashed_server"}),
+        (status_finding("guard-paused"), {"crashed_server", "reboot"}),
         (status_finding("not-examined"), {"crashed_server"}),
         (spec(guard=GuardSpec(enabled=False)), {"crashed_server", "reboot"}),
         (container("db2", restart="no"), {"reboot"}),
@@ -47,7 +51,7 @@ def seen(**values):
         (spec(sidecars={"backup": SIDECARS["backup"]}), {"lost_machine"}),
         (seen(backups=Health(offsite_error="denied")), {"lost_machine"}),
         (seen(notifier=("the guard does not run", "haop up")), {"message"}),
-        (all_stopped, ALL),
+        (without_nodes, ALL),
     ],
 )
 def test_an_answer_is_no_with_a_next_step_unless_its_protection_was_seen_to_work(change, unprotected):
