@@ -57,6 +57,8 @@ def gather(state: Path, records: Path) -> None:
             if not (state / name).is_symlink():
                 _move(state / name, records / name)
                 if name in _LINKED:
+                    if name != event_log.NAME:  # programs that follow links fail on one that leads nowhere
+                        (records / name).mkdir(mode=0o700, exist_ok=True)
                     (state / name).symlink_to(records / name)
 
 

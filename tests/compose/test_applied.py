@@ -91,7 +91,10 @@ def test_a_copy_of_the_folder_with_another_name_or_a_typo_deletes_nothing(shop, 
     copy, started = folder / "copy", stacks.start_times(shop)
     shutil.copytree(shop.project.root, copy, symlinks=True)
     text = (copy / "haop.toml").read_text()
-    for config, words in ((text.replace(f'"{shop.project.spec.name}"', '"staging"', 1), "former name"), ("[", "only with")):
+    for config, words in (
+        (text.replace(f'"{shop.project.spec.name}"', '"staging"', 1), "former name"),
+        ("[", "only with"),
+    ):
         (copy / "haop.toml").write_text(config)
         done = haop("-C", "copy", "down", "--volumes", "--yes")
         assert (done.code, words in done.err) == (2, True), done

@@ -174,7 +174,7 @@ def test_a_standby_that_cannot_reload_is_named_as_the_cause_of_the_loss(shop: Cl
     try:
         (found,) = failover.execute(shop, None, ignore_event).salvaged
     finally:
-        support.run_shell_on_node(shop, standby, "sed -i /no_such_setting/d \"$PGDATA/postgresql.auto.conf\"")
+        support.run_shell_on_node(shop, standby, 'sed -i /no_such_setting/d "$PGDATA/postgresql.auto.conf"')
     assert (found.complete, "the standby rejects its settings" in found.summary) == (False, True)
 
 

@@ -1,6 +1,7 @@
 """This checkout operates and restores clusters that a release has created."""
 
 import json
+import re
 import shutil
 import socket
 from pathlib import Path
@@ -14,6 +15,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project
+from tests.compose import stacks
 from tests.conftest import REQUIRED, require_compose
 from tests.releases.versions import (
     CURRENT,
@@ -71,6 +73,24 @@ def without_new_keys(new, old):
     return new
 
 
+def move_to_applied_copy(project: Path, commit: str) -> str:
+    """One `haop up` does it, with one switchover; with one more key the guard becomes a service, too."""
+    if as_service := commit != SECOND:
+        config = project / "haop.toml"
+        config.write_text(re.sub(r"(?m)^\[guard\].*", "[guard]\nservice = true", config.read_text()))
+    cluster = Cluster.of(load(project))
+    before = cluster.engine.observe().primary.server.timeline
+    primary = healthy_primary(project, "up", "--yes")
+    cluster = Cluster.of(load(project))
+    assert cluster.engine.observe().primary.server.timeline <= before + 1
+    assert CURRENT.json(project, "guard", "status")["service"] == as_service
+    sources = [
+        mount["Source"] for name in stacks.services(cluster) for mount in stacks.inspect(cluster, name)["Mounts"]
+    ]
+    assert [source for source in sources if Path(source).is_relative_to(project)] == []
+    return primary
+
+
 def operate_and_restore(commit: str, runtime: str) -> None:
     with released(commit) as old, project_of(old, runtime) as project:
         start(old, project)
@@ -102,7 +122,9 @@ def operate_and_restore(commit: str, runtime: str) -> None:
             start(CURRENT, project)
             CURRENT.run(project, "psql", "-c", "CREATE ROLE clerk", "-c", "GRANT SELECT ON ledger TO clerk")
             CURRENT.run(project, "restore-point", "twenty")
-        primary = healthy_primary(project, "up", "--yes")
+        primary = (
+            move_to_applied_copy(project, commit) if runtime == "compose" else healthy_primary(project, "up", "-y")
+        )
         assert CURRENT.json(project, "switchover", "--yes")["new_primary"] != primary
         write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
