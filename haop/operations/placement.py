@@ -1,11 +1,13 @@
 """Decides where a Compose cluster's records and guard are on this machine, before `stack/` is rendered for that."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from haop.cluster import Cluster
 from haop.cluster.feature import features
 from haop.model.config.deployment import COMPOSE
-from haop.project import load, placement
+from haop.project import Project, load, placement
 from haop.project.placement import Placement
 from haop.runtimes.compose import machine
 from haop.system.progress import Progress
@@ -14,6 +16,18 @@ from haop.system.progress import Progress
 def for_up(cluster: Cluster, progress: Progress) -> Cluster:
     """The cluster with the best placement; what did not work at the last `haop up` is tried again."""
     return cluster if cluster.deployment is not COMPOSE else adopt(cluster, _best(cluster, progress))
+
+
+@contextmanager
+def kept_on_error(project: Project) -> Iterator[None]:
+    """A cluster that has got no home keeps its placement: else another command than `haop up` would move its guard."""
+    try:
+        yield
+    except BaseException:
+        if project.placement.no_home and project.records == project.state:
+            with suppress(OSError):
+                placement.write(project.state, project.placement)
+        raise
 
 
 def for_render(cluster: Cluster) -> Cluster:

@@ -61,7 +61,8 @@ def up(
         _up, progress=progress, consent=consent, prune=prune, accept_loss=accept_loss, declarations=declarations
     )
     try:
-        return attempt(placement.for_up(cluster, progress))
+        with placement.kept_on_error(cluster.project):
+            return attempt(placement.for_up(cluster, progress))
     except NotPlaced as error:
         return attempt(placement.adopt(Cluster.of(load(cluster.project.root)), error.instead))
 

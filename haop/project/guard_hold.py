@@ -5,6 +5,7 @@ purpose holds it while it runs; the guard takes it for each action. It is releas
 """
 
 import json
+import signal
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
@@ -14,7 +15,7 @@ from typing import Any
 
 from haop.errors import DeadlineExceeded
 from haop.project import Project, actor, locks
-from haop.system import state_file
+from haop.system import pids, state_file
 from haop.system.clock import SYSTEM_CLOCK, Moment, moment
 from haop.system.waiting import wait_until
 
@@ -135,6 +136,12 @@ def command(project: Project) -> str | None:
 def will_act(project: Project) -> bool:
     """Whether a guard runs and is not paused, so that it acts once no command is running."""
     return locks.holder(lock_file(project)) is not None and not paused(project)
+
+
+def end_guard(project: Project) -> None:
+    """Ask a guard that is a process of this machine to exit. Does not wait: it is idle while this command runs."""
+    if record := locks.holder(lock_file(project)):
+        pids.send_signal(record["pid"], record.get("process"), signal.SIGTERM)
 
 
 def holder(project: Project) -> Mapping[str, Any] | None:

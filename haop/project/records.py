@@ -1,7 +1,7 @@
 """Moves the records that commands share with the guard between `.haop` and the cluster's home.
 
-Links in `.haop` lead to those that people look for. haop does not write through them; a guard of an earlier release
-does, and so goes on with the same locks.
+Links in `.haop` lead to those that people look for. haop does not write through them; an earlier release does, and so
+takes the same locks.
 """
 
 import fcntl

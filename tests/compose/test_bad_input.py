@@ -320,20 +320,15 @@ def test_missing_init_scripts_folder(haop: Haop, shop: Cluster) -> None:
     assert not (shop.project.root / "nowhere").exists()
 
 
-def test_password_in_env_does_not_match_the_volumes(haop: Haop, folder: Path) -> None:
+def test_password_in_env_that_does_not_match_the_volumes_is_set(haop: Haop, folder: Path) -> None:
     """As in another checkout: a new .env, old volumes, and no record of the last working password."""
     with stacks.up_and_running(folder / "shop") as cluster:
         assert haop("-C", "shop", "down").code == 0
-        env, own = cluster.project.root / ".env", cluster.secrets
-        edit(env, "^POSTGRES_PASSWORD=.*", "POSTGRES_PASSWORD=another")
-        (cluster.project.state / "secrets" / "superuser_password").unlink()
+        edit(cluster.project.root / ".env", "^POSTGRES_PASSWORD=.*", "POSTGRES_PASSWORD=another")
+        (cluster.project.records / "secrets" / "superuser_password").unlink()
         done = stacks.haop_subprocess(folder, "-C", "shop", "up", seconds=90)
-        assert done.code == 1, done.err
-        assert done.err.count("error: ") == 1
-        assert "the server rejects the password in .env" in done.err
-        edit(env, "^POSTGRES_PASSWORD=.*", f"POSTGRES_PASSWORD={own.postgres_password}")
-        done = haop("-C", "shop", "up")
         assert done.code == 0, done.err
+        assert support.sql(stacks.loaded(cluster.project.root), "db2", "SELECT 1") == [(1,)]
 
 
 # --- Failures that status reports and up repairs

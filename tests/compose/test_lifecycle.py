@@ -396,7 +396,7 @@ def assert_stops_without_sigkill(cluster: Cluster, node: str) -> None:
 
 def test_node_waiting_for_primary_stops_without_sigkill(folder: Path) -> None:
     with stacks.cleaned_up(support.make_project(folder / "shop", runtime="compose")) as cluster:
-        stacks.compose(cluster, "up", "--detach", "--no-deps", "db2")
+        stacks.compose(cluster, "up", "--detach", "db2")
         wait_until(lambda: "sleep 1" in commands(cluster, "db2"), deadline=60, waiting_for="db2 to wait")
         assert_stops_without_sigkill(cluster, "db2")
 
@@ -477,7 +477,7 @@ def test_volumes_are_named_and_mounted_where_the_image_expects(folder: Path, maj
         wanted = {node: {mount: f"{name}_{node}", "/var/lib/haop": f"{name}_cluster"} for node in ("db1", "db2")}
         wanted["redis"] = {"/data": f"{name}_redis"}
         for service, volumes in wanted.items():
-            mounts = [it for it in stacks.inspect(cluster, service)["Mounts"] if it["Type"] == "volume"]
+            mounts = [it for it in stacks.inspect(cluster, service)["Mounts"] if it["RW"]]
             assert {it["Destination"]: it["Name"] for it in mounts} == volumes
         data = stacks.execute(cluster, "db1", 'test -s "$PGDATA/PG_VERSION" && printf %s "$PGDATA"')
         assert data == {15: f"{mount}/pgdata", 18: f"{mount}/18/docker"}[major]

@@ -39,7 +39,7 @@ def test_the_node_script_initialises_nothing_with_another_major_version(folder):
     shop = declare(support.make_project(folder / "shop", runtime="compose", postgres=18), 18, "postgres:17")
     stacks.render_files(shop)
     with stacks.cleaned_up(shop):
-        shop.runtime.start(shop.services()["db1"])
+        stacks.compose(shop, "up", "--detach", "db1")
         refusal = "refuse: the programs are of PostgreSQL 17; haop.toml says 18"
         wait_until(lambda: refusal in support.streaming(shop).last_decision("db1"), deadline=60, waiting_for=refusal)
         shop.runtime.stop("db1")

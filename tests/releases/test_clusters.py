@@ -10,7 +10,9 @@ import psutil
 import pytest
 
 from haop.cluster import Cluster
+from haop.guard import process
 from haop.project import load
+from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
@@ -73,22 +75,22 @@ def without_new_keys(new, old):
     return new
 
 
-def move_to_applied_copy(project: Path, commit: str) -> str:
+def move_to_applied_copy(project: Path, commit: str) -> None:
     """One `haop up` does it, with one switchover; with one more key the guard becomes a service, too."""
     if as_service := commit != SECOND:
         config = project / "haop.toml"
         config.write_text(re.sub(r"(?m)^\[guard\].*", "[guard]\nservice = true", config.read_text()))
     cluster = Cluster.of(load(project))
-    before = cluster.engine.observe().primary.server.timeline
-    primary = healthy_primary(project, "up", "--yes")
+    before, former = cluster.engine.observe().primary.server.timeline, process.running_guard(cluster.project)
+    healthy_primary(project, "up", "--yes")
     cluster = Cluster.of(load(project))
     assert cluster.engine.observe().primary.server.timeline <= before + 1
     assert CURRENT.json(project, "guard", "status")["service"] == as_service
+    assert not pids.is_running(former.pid, former.process)
     sources = [
         mount["Source"] for name in stacks.services(cluster) for mount in stacks.inspect(cluster, name)["Mounts"]
     ]
     assert [source for source in sources if Path(source).is_relative_to(project)] == []
-    return primary
 
 
 def operate_and_restore(commit: str, runtime: str) -> None:
@@ -115,6 +117,8 @@ def operate_and_restore(commit: str, runtime: str) -> None:
             assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
+        if runtime == "compose":
+            move_to_applied_copy(project, commit)
         if commit == FIRST:
             (repository := project.with_name("backups")).mkdir()
             append(project / "haop.toml", f'[backup]\nrepository = "{repository}"\ntimes = []\ntest_every = "0s"')
@@ -122,9 +126,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
             start(CURRENT, project)
             CURRENT.run(project, "psql", "-c", "CREATE ROLE clerk", "-c", "GRANT SELECT ON ledger TO clerk")
             CURRENT.run(project, "restore-point", "twenty")
-        primary = (
-            move_to_applied_copy(project, commit) if runtime == "compose" else healthy_primary(project, "up", "-y")
-        )
+        primary = healthy_primary(project, "up", "--yes")
         assert CURRENT.json(project, "switchover", "--yes")["new_primary"] != primary
         write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]

@@ -122,6 +122,8 @@ class ContainerCreator:
         project, containers = self._project, self._containers
         if not containers.inspect(APPLY):
             self._up(APPLY, report=_ignore_progress)
+        if not project.placement.no_home and project.records == project.state:
+            guard_hold.end_guard(project)  # its lock cannot move to the home, so a second guard would start
         try:
             containers.start(APPLY)
         except HaopError as error:
