@@ -11,6 +11,7 @@ from pathlib import Path
 from haop.backup.config import Archive, Offsite
 from haop.cluster import Cluster
 from haop.endpoint.config import SIDECARS as ENDPOINTS
+from haop.guard.config import GuardService
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.monitoring.config import Monitoring
@@ -22,7 +23,14 @@ from haop.web.config import Redis
 from tests import checkout
 
 TEMPLATES = shipped("templates")
-SIDECARS = (Archive(repository="/mnt/backups"), Offsite(store="bucket"), Pooler(), Redis(), Monitoring())
+SIDECARS = (
+    Archive(repository="/mnt/backups"),
+    Offsite(store="bucket"),
+    Pooler(),
+    Redis(),
+    Monitoring(),
+    GuardService(),
+)
 
 
 def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:

@@ -139,6 +139,7 @@ def test_database_and_owner_can_have_any_name(folder, database, owner):
         named = Project(made.project.root, replace(made.project.spec, database=database, owner=owner))
         script = ComposeRuntime(named, "").render(made.services)["new_cluster.sh"]
         (named.stack / "new_cluster.sh").write_text(script)
+        made.runtime.provide(made.services())
         stacks.compose(made, "up", "--detach", "--wait", "db1")
         of_database = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()"
         assert support.sql(made, "db1", of_database, database=database) == [(owner,)]

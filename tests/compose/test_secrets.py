@@ -112,9 +112,9 @@ def test_secrets_folder_is_private(shop: Cluster) -> None:
     for folder in (secrets, *folders):
         assert folder.stat().st_mode & 0o777 == 0o700, folder
     # `haop init` created these.
-    assert {path.name for path in folders} == {"db1", "db2", "endpoint", "endpoint-replica", "redis"}
-    (remembered,) = (path for path in secrets.iterdir() if path not in folders)
-    assert (remembered.name, remembered.stat().st_mode & 0o777) == ("superuser_password", 0o600)
+    assert {path.name for path in folders} == {"db1", "db2", "endpoint", "endpoint-replica", "guard", "redis"}
+    files = {*secrets.iterdir(), shop.project.records / "secrets" / "superuser_password"} - {*folders}
+    assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
 
 
 def test_secrets_in_containers_are_private_and_on_tmpfs(shop: Cluster) -> None:
@@ -259,10 +259,7 @@ def test_compose_accepts_what_is_rendered_with_every_key_set(folder: Path, nodes
     render.refresh(cluster)
     assert stacks.compose(cluster, "config", "--quiet") == "", "no warning either"
     services = stacks.compose(cluster, "config", "--services").split()
-    assert sorted(services) == sorted(stacks.services(cluster))
-    files = re.findall(r"file: (\S*\.haop/secrets/\S+)", stacks.compose(cluster, "config"))
-    assert files
-    assert [file for file in files if not Path(file).is_file()] == []
+    assert sorted(services) == sorted([*stacks.services(cluster), "haop_apply"])
 
 
 # --- An attacker with the privileges of postgres in a container

@@ -16,8 +16,18 @@ from haop.guard.feature import FEATURE
 from haop.operations import status
 from haop.postgres.binaries import installation
 from haop.system.waiting import wait_until
+from tests import support
 from tests.conftest import only_compose, only_local
 from tests.support import Quiet
+
+
+@pytest.fixture(scope="module")
+def shared(runtime):
+    """A service has no environment of a shell."""
+    with support.folder() as folder:
+        made = support.make_project(folder / "shop", runtime=runtime, guard=True, service=False)
+        with support.running(made) as cluster:
+            yield cluster
 
 
 class EmptyDocker(BaseHTTPRequestHandler):
