@@ -280,7 +280,7 @@ class Guard:
             node = self._view.nodes[name]
             if primary and node.streamed > since and node.source == primary.name:
                 self._attempt("finish rejoin", partial(self._finish_rejoin, name, now - since))
-        is_denied = any(node.misses and node.misses[-1].kind is NoAnswer.DENIED for node in self._view.nodes.values())
+        is_denied = any(node.alive_at > node.answered for node in self._view.nodes.values())  # as with new passwords
         if now >= self._configuration_due and (primary or is_denied):
             self._configuration_due = now + _CONFIGURATION_SECONDS
             self._attempt("apply", self._bring_into_effect)

@@ -3,7 +3,7 @@
 from contextlib import suppress
 from pathlib import PurePosixPath
 
-from haop.engines.streaming.members import Members, exit_message
+from haop.engines.streaming.members import Members
 from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
 from haop.model.server import Role
@@ -108,10 +108,12 @@ def _require_able_to_follow(members: Members, status: ClusterStatus, name: str) 
 
 def _exit_message(members: Members, name: str) -> str:
     """Why a node exited, and why the primary did if it is down too: a full disk stops both."""
+    reason = members.exit_reason(name)  # at once: Docker is about to restart the node, which begins a new log
     status = members.observe()
     others = (n.name for n in status.nodes if n.name != name and not n.service.fenced)
     gone = () if status.primaries else [other for other in others if members.role_on_disk(other) is Role.PRIMARY]
-    return exit_message(members.runtime, name, gone) + lost_slot_remark(members, status, name)
+    too = "".join(f"; the primary {other} ended too: {members.exit_reason(other)}" for other in gone)
+    return f"{name} ended: {reason}{too}" + lost_slot_remark(members, status, name)
 
 
 def lost_slot_remark(members: Members, status: ClusterStatus, name: str) -> str:

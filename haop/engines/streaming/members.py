@@ -5,7 +5,7 @@ Also the service definition of a node, the reading of its log, and its clean shu
 
 import math
 import posixpath
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import datetime
@@ -378,12 +378,6 @@ def _since_start(runtime: Runtime, name: str) -> Iterator[LogLine]:
         yield line
         if line.level == "log" and line.is_decision:
             return
-
-
-def exit_message(runtime: Runtime, name: str, primaries: Iterable[str]) -> str:
-    """Why a node exited, and why each of these primaries exited too."""
-    others = (f"; the primary {other} ended too: {exit_reason(runtime, other)}" for other in primaries)
-    return f"{name} ended: {exit_reason(runtime, name)}{''.join(others)}"
 
 
 def _always(_checkpoint: Lsn) -> bool:
