@@ -7,6 +7,7 @@ from itertools import product
 
 from haop.engines.nodes import Nodes
 from haop.errors import ConnectionFailed, DeadlineExceeded
+from haop.model.authentication import StartupResponse
 from haop.model.status import FULL, Unreachable, no_primary_error
 from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, Login, connected
@@ -16,7 +17,6 @@ from haop.project.records import KNOWN_PASSWORD
 from haop.system import state_file
 from haop.system.waiting import wait_until
 
-_WRONG_PASSWORD = "28P01"  # noqa: S105 - a SQLSTATE
 _RELOAD_SECONDS = 5.0
 
 
@@ -98,7 +98,8 @@ def restore_access(nodes: Nodes) -> bool:
     refusing = [node for node in observed.nodes if isinstance(node, Unreachable) and node.refuses and node.code != FULL]
     if any(_set_password(nodes, node, replace(admin, password=each), known) for node, each in product(refusing, known)):
         return True
-    is_locked_out = not observed.primaries and any(node.code == _WRONG_PASSWORD for node in refusing)
+    # libpq reports no SQLSTATE for a login, and the message may be in any language.
+    is_locked_out = not observed.primaries and any(StartupResponse(node.code).accepts_clients for node in refusing)
     return is_locked_out and _reset_password(nodes, refusing)
 
 
