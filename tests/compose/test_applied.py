@@ -92,7 +92,7 @@ def test_a_copy_of_the_folder_with_another_name_or_a_typo_deletes_nothing(shop, 
     shutil.copytree(shop.project.root, copy, symlinks=True)
     text = (copy / "haop.toml").read_text()
     for config, words in (
-        (text.replace(f'"{shop.project.spec.name}"', '"staging"', 1), "former name"),
+        (text.replace(f'"{shop.project.spec.name}"', '"staging"'), "former name"),
         ("[", "only with"),
     ):
         (copy / "haop.toml").write_text(config)
