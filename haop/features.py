@@ -26,6 +26,7 @@ FEATURES = [
     "haop.web",
     "haop.monitoring",
     "haop.upgrade",
+    "haop.adoption",
 ]
 
 

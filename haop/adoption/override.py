@@ -4,6 +4,7 @@ They go into a new override file. If Compose would not read a new one, they are 
 files as a YAML document of their own, which Compose merges like another file. The user's lines are unchanged.
 """
 
+import json
 import os
 import re
 from collections.abc import Mapping
@@ -12,13 +13,15 @@ from pathlib import Path
 from typing import Any
 
 from haop.adoption import container
-from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override
-from haop.errors import HaopError
-from haop.project import STATE, rendering
+from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override, Record
+from haop.errors import HaopError, Refused
+from haop.project import CONFIG, STATE, rendering
 from haop.system import state_file
 
 _BEGIN, _END = "# >>> haop adopt", "# <<< haop adopt"
 _LINES = re.compile(rf"(?ms)^{_BEGIN}\r?$.*?^{_END}\r?$\n?".encode())
+_FOLDER = re.compile(rf"cluster of (.*)/{CONFIG}")
+_EXTENDS = re.compile(r"(?<=extends: \{ file: ).*(?=, service: endpoint)")
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _SETS_COMPOSE_FILE = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
@@ -107,6 +110,32 @@ def write(override: Override, volume: str) -> None:
     except BaseException:
         remove(override)
         raise
+
+
+def follow_rename(root: Path) -> None:
+    """If the folder that the override names is gone, let it name the project's folder. Idempotent."""
+    record = Record.read(root)
+    if not (record and (override := record.override) and is_written(override)):
+        return
+    file, base = Path(override.file).resolve(), Path(override.project.folder).resolve()
+    if not (named := _FOLDER.search(file.read_text(errors="replace"))) or (base / named[1] / CONFIG).exists():
+        return
+    folder = os.path.relpath(root, base)
+
+    def renamed(text: str) -> str:
+        text = _EXTENDS.sub(lambda _: json.dumps(f"{folder}/stack/endpoint/service.yaml"), text)
+        return _FOLDER.sub(lambda _: f"cluster of {folder}/{CONFIG}", text)
+
+    copy = override.copy and str(root / STATE / Path(override.copy).name)
+    replace(record, override=replace(override, text=renamed(override.text), copy=copy)).save(root)
+    _replace(file, _LINES.sub(lambda lines: renamed(lines[0].decode()).encode(), file.read_bytes()))
+
+
+def require_in_place(override: Override, root: Path) -> None:
+    """Raise `Refused` if the application's folder has moved: Compose may take it for another project."""
+    if Path(override.project.folder).resolve() != root.parent:
+        hint = "give the folder its former name"
+        raise Refused(f"the Compose project was adopted in {override.project.folder}, and has moved", hint=hint)
 
 
 def _verify(override: Override, volume: str) -> None:

@@ -209,6 +209,7 @@ def _existing_in_place_record(service: str, base: Path) -> tuple[Path, Record] |
     """Find a started in-place adoption by its record, because the old container may be gone."""
     for config in sorted(base.glob(f"*/{CONFIG}")):
         if (found := Record.read(config.parent)) and found.override and found.override.service == service:
+            override.require_in_place(found.override, config.parent.resolve())
             return config.parent.resolve(), found
     return None
 

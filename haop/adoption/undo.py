@@ -51,9 +51,8 @@ def plan(cluster: Cluster) -> Record:
     if state.released and (running := [*cluster.engine.observe().reachable]):
         message = f"{running[0].name} was started after an interrupted haop adopt --undo, and may have newer data"
         raise Refused(message, hint="save what you need with pg_dump; then haop down, haop adopt --undo")
-    if (compose_override := state.override) and Path(compose_override.project.folder).resolve() != root.parent:
-        hint = "give the folder its former name"
-        raise Refused(f"the Compose project was adopted in {compose_override.project.folder}, and has moved", hint=hint)
+    if state.override:
+        override.require_in_place(state.override, root)
     if not state.override:
         with connect_client() as docker:
             try:

@@ -73,7 +73,9 @@ def check_new(base: Path, name: str, project: Path) -> Path:
         is_file, entries = folder.is_file(), sorted(each.name for each in folder.glob("*"))
     except (OSError, RuntimeError, ValueError) as error:
         raise Refused(f"--backup: cannot read {name}", hint="choose another folder") from error
-    if is_file or not FOLDER.fullmatch(str(folder)):
+    if is_file:
+        raise Refused(f"--backup: {folder} is a file", hint="choose a folder")
+    if not FOLDER.fullmatch(str(folder)):
         raise Refused(f"--backup: expected {A_FOLDER}, not {str(folder)!r}", hint="choose another folder")
     if folder == project or folder in project.parents or project in folder.parents:
         raise Refused(f"--backup: {folder} shares a folder with the project", hint="choose one elsewhere")

@@ -2,11 +2,11 @@
 
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from haop.errors import CommandFailed, Refused
+from haop.errors import BadConfiguration, CommandFailed, Refused
 from haop.model.service import Service
 from haop.system.programs import run, watch
 
@@ -32,6 +32,20 @@ _PASSED_ENV = (
     "no_proxy",
 )
 
+_UNREADABLE = re.compile(r"failed to read (.*\.env): line \d+: (unterminated quoted value|unexpected character)?")
+
+
+@contextmanager
+def _without_env_values() -> Iterator[None]:
+    """Compose quotes the line of `.env` that it cannot read, which may have a secret."""
+    try:
+        yield
+    except CommandFailed as error:
+        if found := _UNREADABLE.search(error.message):
+            message = f"Docker Compose cannot read {found[1]}: {found[2] or 'invalid syntax'}"
+            raise BadConfiguration(message, hint="each line needs the form KEY=value, and each quote its end") from None
+        raise
+
 
 class Compose:
     """One stack: its `compose.yaml`, the project's `.env`, and the address of a remote Docker engine, if any."""
@@ -48,7 +62,9 @@ class Compose:
         Raises:
             CommandFailed: with the last lines of its output.
         """
-        watch((*self._argv, *arguments), report, environment=_environment() | self._engine)
+        with _without_env_values():
+            argv, environment = (*self._argv, *arguments), _environment() | self._engine
+            watch(argv, lambda line: None if _UNREADABLE.search(line) else report(line), environment=environment)
 
     def build(
         self, services: Sequence[Service], has_image: Callable[[str], bool], report: Callable[[str], None]
@@ -68,7 +84,8 @@ class Compose:
         with suppress(OSError):  # Compose reports it
             contents = [file.read_bytes() for file in self._files]
         if not (contents and self._hashed and self._hashed[0] == contents):
-            output = run((*self._argv, "config", "--hash", "*"), environment=_environment() | self._engine).stdout
+            with _without_env_values():
+                output = run((*self._argv, "config", "--hash", "*"), environment=_environment() | self._engine).stdout
             self._hashed = contents, dict(line.split() for line in output.splitlines() if line.strip())
         return self._hashed[1]
 

@@ -39,6 +39,8 @@ def join(folder: Path, name: str | None = None) -> Joined:
     Raises:
         Refused: there is no such cluster, or the folder has files of another one.
     """
+    if blocker := next((each for each in (folder, *folder.parents) if os.path.isfile(each)), None):  # noqa: PTH113 - it never raises
+        raise Refused(f"{blocker} is a file", hint="name a folder")
     root = None
     with suppress(Refused):
         root = projects.find(folder)
@@ -62,7 +64,7 @@ def _choose(name: str | None, folder: Path) -> str:
         raise Refused(f"there is no cluster {name}{nearest(name, clusters)}", hint=f"clusters: {', '.join(clusters)}")
     if chosen := name or (clusters[0] if len(clusters) == 1 else folder.name if folder.name in clusters else None):
         return chosen
-    raise Refused(f"this machine has several clusters: {', '.join(clusters)}", hint=f"haop join --name {clusters[0]}")
+    raise Refused(f"this machine has several clusters: {', '.join(clusters)}", hint="choose one: haop join --name NAME")
 
 
 def _complete(root: Path, files: applied.Files, name: str) -> Joined:
@@ -70,7 +72,9 @@ def _complete(root: Path, files: applied.Files, name: str) -> Joined:
         hint = f"restore {ENV} and .haop from a backup; or write a new {ENV} from {ENV}.example, then: haop up"
         raise Refused(f"this machine has no applied copy of the cluster {name}", hint=hint)
     if (root / ENV).exists() and cluster_id((root / ENV).read_bytes()) != cluster_id(files[ENV]):
-        raise Refused(f"{root} has the {ENV} of another cluster", hint="to read that of this cluster, move it away")
+        raise Refused(
+            f"{root / ENV} lacks the CLUSTER_ID of {name}", hint="to get the cluster's own file, move it away"
+        )
     with suppress(OSError):  # Docker creates an empty folder of root's for a mount that is missing
         if not os.access(root, os.W_OK):
             root.rmdir()

@@ -65,7 +65,12 @@ class Secrets:
 
     @classmethod
     def from_environment(
-        cls, values: Mapping[str, str | None], source: Path, unused: Collection[str] = (), more: Iterable[str] = ()
+        cls,
+        values: Mapping[str, str | None],
+        source: Path,
+        unused: Collection[str] = (),
+        more: Iterable[str] = (),
+        remedy: str = "",
     ) -> Self:
         """Read each field from the key with its name in capitals; skip unused fields.
 
@@ -74,6 +79,7 @@ class Secrets:
             source: the file.
             unused: fields to skip.
             more: other required keys.
+            remedy: ends the hint for a missing field.
 
         Raises:
             BadConfiguration: a key is missing or empty.
@@ -82,6 +88,7 @@ class Secrets:
         for key in (*keys, *more):
             if not values.get(key):
                 hint = f"add {key}=... to {source}{nearest(key, [k for k in values if k not in keys])}"
+                hint += remedy if key in keys else ""
                 raise BadConfiguration(f"{source}: {key} is missing or empty", hint=hint)
             require_usable(source, key, str(values[key]))
         complete = {key: value or "" for key, value in values.items()}
@@ -209,7 +216,8 @@ class Project:
             raise BadConfiguration(f"{path}: cannot be read ({error})") from error
         unused = set() if self.spec.deployment.in_containers else {"cluster_id"}
         more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
-        return Secrets.from_environment(values, path, unused, more)
+        remedy = "; or move the file away, and get the applied one: haop join" if self.applied.is_dir() else ""
+        return Secrets.from_environment(values, path, unused, more, remedy)
 
     def unexpanded_variables(self) -> tuple[Finding, ...]:
         """A warning for each value of `.env` that looks like a variable; single quotes say that it is none.
@@ -336,16 +344,18 @@ def find(start: Path) -> Path:
         Refused: there is none.
     """
     start = start.resolve()
-    for folder in (start, *start.parents):
-        if (folder / CONFIG).is_file() or os.path.isdir(folder / STATE / _APPLIED_CONFIGURATION):  # noqa: PTH112
-            return folder
-    adopted = [
-        file.parent for file in start.glob(f"*/{CONFIG}") if (file.parent / STACK / _GUEST_SERVICE_FILE).is_file()
-    ]
+    if found := next(filter(_is_project, (start, *start.parents)), None):
+        return found
+    guests = (folder for folder in start.glob("*/") if os.path.isfile(folder / STACK / _GUEST_SERVICE_FILE))  # noqa: PTH113 - it never raises
+    adopted = [*filter(_is_project, guests)]
     if len(adopted) == 1:
         return adopted[0]
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
+
+
+def _is_project(folder: Path) -> bool:
+    return (folder / CONFIG).is_file() or os.path.isdir(folder / STATE / _APPLIED_CONFIGURATION)  # noqa: PTH112 - it never raises
 
 
 def require_own_files(root: Path) -> None:

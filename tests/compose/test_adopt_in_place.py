@@ -128,6 +128,16 @@ def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
         assert stack.sql("INSERT INTO orders VALUES (1002); SELECT count(*) FROM orders") == "1002"
         assert (done := haop("status")).code == 0, done
 
+        renamed = stack.project.rename(folder / "renamed")
+        try:
+            assert (done := haop("up")).code == 0, done
+            assert stack.sql("SELECT count(*) FROM orders") == "1002"
+            (renamed / "haop.toml").unlink()
+            assert haop("status").code == haop("join").code == 0
+        finally:
+            renamed.rename(stack.project)
+        assert (done := haop("up")).code == 0, done
+
         undone = haop("adopt", "--undo", "--yes")
         assert undone.code == 0, undone
         assert stack.sql("SELECT count(*), current_setting('work_mem') FROM orders") == "1002|9MB"

@@ -114,6 +114,19 @@ def test_compose_up_starts_an_empty_cluster_after_compose_has_deleted_the_volume
         assert await_primary(shop, but="db1") == "db2"
 
 
+def test_bad_input_is_one_error_without_a_secret(shop, haop, folder):
+    (folder / "file").touch()
+    done = haop("join", "file/shop", "--name", shop.project.spec.name)
+    assert (done.code, "is a file" in done.err) == (2, True)
+    text = (env := shop.project.root / ".env").read_text()
+    env.write_text(f'{text}NOTIFY_URLS="slack://hidden\n')
+    try:
+        done = haop("-C", str(shop.project.root), "up")
+    finally:
+        env.write_text(text)
+    assert (done.code, "unterminated quoted value" in done.err, "hidden" in done.err) == (2, True, False), done
+
+
 def test_a_renamed_folder_needs_at_most_up_and_restarts_no_node(shop, haop):
     root, started = shop.project.root, stacks.start_times(shop)
     renamed = root.rename(root.with_name("renamed"))

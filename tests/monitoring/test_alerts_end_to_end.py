@@ -356,7 +356,9 @@ def test_table_has_every_alert():
 def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
     if site.runtime in row.without:
         pytest.skip("this deployment or channel cannot have that fault, or repairs it at once")
-    wait_until(lambda: not channel.firing(site.cluster), deadline=120, pause=1, waiting_for="earlier alerts to end")
+    with suppress(DeadlineExceeded):
+        wait_until(lambda: not channel.firing(site.cluster), deadline=120, pause=1, waiting_for="earlier alerts to end")
+    assert channel.firing(site.cluster) == set(), site.receiver.titles()
     name, before = site.cluster.project.spec.name, len(site.receiver.messages)
     alerts = runpy.run_path(str(site.code / "haop/monitoring/alerts.py"))["BY_NAME"]
 

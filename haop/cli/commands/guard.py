@@ -58,6 +58,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     from haop.cli.output.status import findings_document
     from haop.errors import Refused
     from haop.guard import boot, cron, process
+    from haop.model.service import State
     from haop.model.text import one_line
     from haop.operations.status import observe
     from haop.project import guard_hold
@@ -71,7 +72,9 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     events = [*islice(newest, 5)][::-1]
     state, stalled = (process.status_of(project, guard), process.stalled(project, guard)) if guard else ({}, None)
     cron.verify(project)
-    starter = boot.starter(project)
+    starter, remedy = boot.starter(project), "haop guard install"
+    if starter == "docker" and cluster.runtime.state("guard").state is not State.RUNNING:
+        starter, remedy = None, "haop up"  # Docker does not start a container that was stopped
     if as_json:
         print_json(
             {
@@ -99,7 +102,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
         lines = [
             f"guard running since {guard.since} ({form}process {guard.pid})" if guard else _NOT_RUNNING,
             f"priority: {guard.priority}" if guard else None,
-            f"at boot: started by {starter}" if starter else "at boot: not started; to change that: haop guard install",
+            f"at boot: started by {starter}" if starter else f"at boot: not started; to change that: {remedy}",
             stalled and f"stalled: {stalled}; start a new guard: haop up",
             idle_reason and f"idle: {idle_reason}",
             runtime_problem and f"cannot fail over: {runtime_problem}; start a new guard: haop up",
@@ -224,7 +227,7 @@ def install(
         OUT.print(systemd.text(project), end="", soft_wrap=True, highlight=False)
         return
     if project.spec.guard_is_service:
-        OUT.print("nothing to install: the guard is a service of the stack, and Docker starts it at boot")
+        OUT.print("nothing to install: the guard is a service, which Docker starts at boot unless it was stopped")
         return
     _print_installed(boot.install(project))
 
