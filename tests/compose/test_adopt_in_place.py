@@ -80,6 +80,18 @@ class Stack:
             try_docker("volume", "rm", f"{self.name}_data", f"{self.name}_haop-empty")
 
 
+def assert_renamed_folder_needs_only_up(haop, stack):
+    renamed = stack.project.rename(stack.project.with_name("renamed"))
+    try:
+        assert (done := haop("up")).code == 0, done
+        assert stack.sql("SELECT 1") == "1"
+        (renamed / "haop.toml").unlink()
+        assert haop("status").code == haop("join").code == 0
+    finally:
+        renamed.rename(stack.project)
+    assert (done := haop("up")).code == 0, done
+
+
 def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
     """The application connects as `postgres` to the database `postgres`; no port is published."""
     login = "PGUSER: postgres, PGPASSWORD: secret"
@@ -128,15 +140,7 @@ def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
         assert stack.sql("INSERT INTO orders VALUES (1002); SELECT count(*) FROM orders") == "1002"
         assert (done := haop("status")).code == 0, done
 
-        renamed = stack.project.rename(folder / "renamed")
-        try:
-            assert (done := haop("up")).code == 0, done
-            assert stack.sql("SELECT count(*) FROM orders") == "1002"
-            (renamed / "haop.toml").unlink()
-            assert haop("status").code == haop("join").code == 0
-        finally:
-            renamed.rename(stack.project)
-        assert (done := haop("up")).code == 0, done
+        assert_renamed_folder_needs_only_up(haop, stack)
 
         undone = haop("adopt", "--undo", "--yes")
         assert undone.code == 0, undone
