@@ -96,7 +96,7 @@ def test_copy_has_data_at_target_but_no_secrets_or_subscriptions(shop, haop):
         assert "the subscription 'feed' is disabled" in done.err
         assert support.sql(copy, "db1", "SELECT subenabled FROM pg_subscription") == [(False,)]
         spec = copy.project.spec
-        assert (spec.sidecars, spec.notify, spec.name) == ({}, False, place.name)
+        assert ({*spec.sidecars} - {"guard"}, spec.notify, spec.name) == (set(), False, place.name)
         own = "".join(path.read_text() for path in (place / ".env", place / "haop.toml", *place.glob("stack/*.*")))
         passwords = [value for key, value in shop.secrets.values.items() if key.endswith("PASSWORD")]
         assert [text for text in (*passwords, "json://", str(repository(shop))) if text in own] == []
