@@ -54,10 +54,13 @@ def test_failover_is_notified_once_to_each_receiver_with_retry(runtime: str, hao
             process.stop(shop.project)
             done = haop("-C", str(shop.project.root), "notify", "test")
             assert (done.code, "tests only the addresses" in done.err) == (0, True), done.err
-            (shop.project.state / "guard" / "state.json").write_text('{"at": "2026-01-01T00:00:00+00:00"}')
-            up(shop, Quiet())
-            late = f"{name}: the guard started late"
-            wait_until(lambda: late in receiver.titles(), deadline=120, waiting_for="the message of the next guard")
+            if shop.project.spec.guard_is_service:  # the notifier runs without it
+                gap = f"{name}: no metrics, so the state of the cluster is unknown: the guard does not answer"
+            else:
+                (shop.project.state / "guard" / "state.json").write_text('{"at": "2026-01-01T00:00:00+00:00"}')
+                up(shop, Quiet())
+                gap = f"{name}: the guard started late"
+            wait_until(lambda: gap in receiver.titles(), deadline=120, waiting_for="the message about the guard")
 
 
 def test_heartbeat_works_without_notify_table_but_notify_test_is_refused(folder: Path, haop: Haop) -> None:
