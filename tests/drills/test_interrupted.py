@@ -123,7 +123,7 @@ class Shop:
         else:
             label = f"label=com.docker.compose.project={self.cluster.project.spec.name}"
             output = run(("docker", "ps", "--all", "--filter", label, "--format", "{{.Names}}")).stdout.split()
-            assert len(output) == len(nodes), output
+            assert sorted(name.split("-")[-2] for name in output) == [*nodes, "haop_apply"]
             assert processes == []
 
 
