@@ -197,7 +197,16 @@ class ContainerCreator:
         return changed is not None and datetime.fromisoformat(changed) > logs.parse_time(found["State"]["StartedAt"])
 
     def _up(self, *names: str, report: "Callable[[str], None]") -> None:
-        self._run("up", "--no-start", "--no-deps", *names, report=report)
+        """Create or recreate these containers, and recreate no node besides.
+
+        Not with `--no-deps`: older versions of Compose then give a container the hash of another configuration.
+        """
+        for name in (name for name, each in self._spec.sidecars.items() if each.is_guard and name in names):
+            self._containers.remove(name)  # it depends on the nodes, and has no data
+        if existing := [name for name in names if self._containers.inspect(name)]:
+            self._run("up", "--no-start", *existing, report=report)
+        if missing := [name for name in names if name not in existing]:
+            self._run("up", "--no-start", "--no-recreate", *missing, report=report)
 
     def _build(self, services: Sequence[Service], report: "Callable[[str], None]") -> None:
         with self._explained():
