@@ -1,6 +1,7 @@
 """The write gap of a killed primary with the guard as an ordinary user's service, and as root's process.
 
 Two clusters on Compose run side by side, and their primaries are killed in turn, with the clients of `failover.py`.
+A kill that needs salvage has a longer gap than others, so a median of few kills is unreliable.
 Run it as root, from a checkout and with a Python that the user nobody can read.
 """
 
@@ -32,7 +33,7 @@ _WARM_UP_SECONDS = 1.0
 def main() -> None:
     """Print each gap, the medians and their ratio."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("runs", nargs="?", type=int, default=10)
+    parser.add_argument("runs", nargs="?", type=int, default=30)
     runs = parser.parse_args().runs
     with ExitStack() as stack:
         sides = {form: stack.enter_context(running(form)) for form in ("process", "service")}
