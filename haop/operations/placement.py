@@ -36,7 +36,9 @@ def for_render(cluster: Cluster) -> Cluster:
         return cluster
     best, before = _best(cluster, None), cluster.project.placement
     no_home = best.no_home or before.no_home
-    return adopt(cluster, replace(best, no_home=no_home, no_service=no_home or best.no_service or before.no_service))
+    no_service = no_home or best.no_service or before.no_service
+    # The result may be started on another machine, where the cgroup of this driver would be refused.
+    return adopt(cluster, replace(best, no_home=no_home, no_service=no_service, is_cgroupfs=before.is_cgroupfs))
 
 
 def adopt(cluster: Cluster, chosen: Placement) -> Cluster:

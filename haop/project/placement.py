@@ -25,6 +25,7 @@ class Placement:
     """The differences between this machine and the default."""
 
     socket: str = DEFAULT_SOCKET  # of Docker
+    is_cgroupfs: bool = False  # Docker's cgroup driver; the default is systemd
     no_home: str | None = None  # why the records stay in `.haop`
     no_service: str | None = None  # why the guard is a process of the host; never None without a home
 

@@ -102,6 +102,7 @@ def compose(
         "homes": HOMES,
         "home": None if project.placement.no_home else project.home,
         "socket": project.placement.socket,
+        "own_cgroup": project.placement.is_cgroupfs,
         "services": [service for service in services.values() if not service.is_guest],
         "guest": next((service for service in services.values() if service.is_guest), None),
         "places": endpoints,

@@ -32,9 +32,8 @@ def examine(project: Project) -> Placement:
         if reason or not project.home:
             return _without_home(reason or "CLUSTER_ID in .env cannot be the name of a folder")
     with suppress(OSError):
-        if Path(socket).samefile(DEFAULT_SOCKET):
-            return Placement()
-    return Placement(socket=socket)
+        socket = DEFAULT_SOCKET if Path(socket).samefile(DEFAULT_SOCKET) else socket
+    return Placement(socket=socket, is_cgroupfs=facts.get("CgroupDriver") == "cgroupfs")
 
 
 def obstacle(facts: Mapping[str, Any]) -> str | None:
