@@ -184,6 +184,8 @@ def test_haop_toml_names_every_key_and_all_of_them_load(
     text = uncommented((folder / f"every-{runtime}-{left_out}" / "haop.toml").read_text())
     text = text.replace('durability = "async"', 'durability = "sync"')  # for sync_strict
     wanted = {**SPEC_KEYS, **RUNTIME_KEYS[runtime]}
+    if runtime == "local":
+        wanted["guard"] = wanted["guard"] - {"service"}
     document = tomllib.loads(text)
     arrays = {"nodes", "databases", "roles"}
     assert {name: set(document[name][0] if name in arrays else document[name]) for name in wanted} == wanted

@@ -29,7 +29,7 @@ def test_backup_creates_the_folder_and_names_it_in_haop_toml(haop, folder):
     [
         ("shop/backups", "shares a folder"),
         ("used", "has other files"),
-        ("used/file", "expected"),
+        ("used/file", "is a file"),
         ("a:b", "expected"),
         ("", "no folder"),
     ],

@@ -59,6 +59,7 @@ KEYS = [
     ("guard.metrics", 9788, NEITHER, LOCAL),
     ("guard.rebuild", True, NEITHER, LOCAL),
     ("guard.salvage", False, NEITHER, LOCAL),
+    ("guard.service", True, ("copy",), COMPOSE),
     ("guard.stopped_after", "9s", NEITHER, LOCAL),
     ("local.bindir", "/opt/postgres", NEITHER, COMPOSE),
     ("local.log_files", 9, NEITHER, LOCAL),
