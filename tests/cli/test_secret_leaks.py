@@ -24,13 +24,15 @@ from tests.compose import stacks
 from tests.conftest import Haop
 
 ODD = "@/%+ &=?#"  # characters that a URL must escape
-# The files below .haop that may contain secrets: a pattern and its mode. Files that other users could read are in
-# folders of mode 0700.
+# The files below .haop and the cluster's home that may contain secrets: a pattern and its mode. Files that other users
+# could read are in folders of mode 0700.
+APPLIED = {"secrets/project.json": 0o600, "applied/project/*/.env": 0o600}
 SECRET_FILES = {
     "local": {
         "local/*/secrets/passfile": 0o600,
         "local/*/secrets/superuser_password": 0o600,
         "secrets/superuser_password": 0o600,
+        **APPLIED,
     },
     # In a folder that no other user can enter; the files are mounted into containers, whose users have other UIDs.
     "compose": {
@@ -38,7 +40,9 @@ SECRET_FILES = {
         "secrets/*/superuser_password": 0o444,
         "secrets/*/owner_password": 0o444,
         "secrets/redis/password": 0o444,
+        "secrets/bundle.tar": 0o600,
         "secrets/superuser_password": 0o600,
+        **APPLIED,
     },
 }
 
@@ -158,14 +162,15 @@ def assert_files_are_clean(cluster: Cluster, secrets: dict[str, str]) -> None:
     root, allowed = cluster.project.root, SECRET_FILES[cluster.project.spec.runtime]
     wanted = {form.encode() for value in secrets.values() for form in (value, quote(value, safe=""))}
     used, scanned = set(), 0
-    for path in root.rglob("*"):
+    records = cluster.project.records
+    for path in {*root.rglob("*"), *records.rglob("*")}:
         if not path.is_file() or path == root / ".env":
             continue
         scanned += 1
         content = path.read_bytes()
         if not any(secret in content for secret in wanted):
             continue
-        name = str(path.relative_to(cluster.project.state))
+        name = str(path.relative_to(records if path.is_relative_to(records) else cluster.project.state))
         pattern = next((pattern for pattern in allowed if fnmatch(name, pattern)), None)
         assert pattern, f"{path} holds a secret"
         used.add(pattern)

@@ -116,7 +116,7 @@ class Shop:
         nodes = [node.name for node in self.cluster.project.spec.nodes]
         processes = [command for command in support.processes_in(self.cluster.project.root) if "-m haop" in command]
         if self.cluster.project.spec.runtime == "local":
-            processes += support.processes_in(self.cluster.project.state)
+            processes += [each for each in support.processes_in(self.cluster.project.state) if "node.sh" not in each]
             servers = [f"{self.cluster.project.state}/local/{name}/data" for name in nodes]
             assert sorted(server for command in processes for server in servers if server in command) == sorted(servers)
             assert len(processes) == len(nodes), processes

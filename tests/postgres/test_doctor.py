@@ -127,9 +127,11 @@ def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) 
     assert codes_in(report, "error", "warning") <= MACHINE_FINDINGS
     assert report["not_examined"] == 0, [check for check in report["checks"] if check["not_examined"]]
     # The defaults use a floating image tag, and the wheel's build has no TLS. Docker may be older than 28, or run
-    # without systemd. Over several hosts, async replication loses the writes of a partitioned primary.
+    # without systemd. Over several hosts, async replication loses the writes of a partitioned primary. Processes have
+    # their data in the project's folder.
     assert codes_in(report, "info") <= {
         "image-floating",
+        "data-in-folder",
         "tls-off",
         "engine-lets-in",
         "cpu-share-common",
