@@ -82,6 +82,9 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
         )
     # `up` and `render` find out whether the cluster can have a home.
     if project.is_home_closed and (changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD):
+        from haop.docker import engine
+
+        engine.connect().close()  # the usual cause is that this user may not use Docker
         raise Refused(
             f"you may not enter {project.home}, which has the cluster's records",
             hint="join the group of Docker's socket, and log in again: sudo usermod -aG docker $USER",
