@@ -271,6 +271,15 @@ def crash(cluster: Cluster) -> None:
         cluster.runtime.kill(name)
 
 
+def applied_file(cluster: Cluster, name: str) -> Path:
+    """The copy of a file of `stack/` that the nodes use."""
+    folder = cluster.project.state / "applied" / "stack"
+    if cluster.deployment.in_containers:
+        volume = cluster.runtime.containers("db1").client.inspect_volume(f"{cluster.project.spec.name}_haop_stack")
+        folder = Path(volume["Mountpoint"])
+    return folder / ".current" / name
+
+
 def write_fence_marker(cluster: Cluster, node: str, word: str) -> None:
     """Write the marker that a fence or an interrupted rewind leaves. In a volume, the one that haop wrote is root's."""
     run_shell_on_node(cluster, node, f'rm -f "$PGDATA.fence"; echo {word} >"$PGDATA.fence"')

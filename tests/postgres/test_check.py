@@ -278,7 +278,7 @@ def test_excess_privileges_of_replication_role_are_reported(shop: Cluster, haop:
 
 
 def test_trust_in_pg_hba_is_reported(shop: Cluster, haop: Haop) -> None:
-    rules = shop.project.stack / "pg_hba.conf"
+    rules = support.applied_file(shop, "pg_hba.conf")
     before = rules.read_text()
     try:
         with rules.open("a") as file:
@@ -289,8 +289,7 @@ def test_trust_in_pg_hba_is_reported(shop: Cluster, haop: Haop) -> None:
         assert [row[:2] for row in found] == [("pg_hba", "db1"), ("pg_hba", "db2")]
         assert all("host all all 203.0.113.0 255.255.255.0 trust" in row[2] for row in found)
     finally:
-        with rules.open("w") as file:  # write in place: containers have the file mounted
-            file.write(before)
+        rules.write_text(before)
     assert run_check(haop, shop)[0] == 0
 
 

@@ -106,7 +106,7 @@ def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
     shop.runtime.stop("db1")
     support.delete_data(shop, "db1")
     shop.runtime.stop("db2")
-    script = shop.project.stack / "node.sh"
+    script = support.applied_file(shop, "node.sh")
     rendered = script.read_text()
     script.write_text(rendered.replace("await_primary 60", "await_primary 1"))
     assert script.read_text() != rendered
@@ -184,7 +184,7 @@ def test_standby_follows_current_or_last_known_primary(shop: Cluster) -> None:
 @only_local
 def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
-    conf = shop.project.stack / "postgresql.conf"
+    conf = support.applied_file(shop, "postgresql.conf")
     rendered = conf.read_text()
     conf.write_text(f"{rendered}\nmax_connections = '117'\nmax_prepared_transactions = 3\n")
     for node in (standby, primary):
