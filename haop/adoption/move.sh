@@ -1,43 +1,53 @@
 #!/bin/sh
-# Moves a data directory within one volume; files are renamed, not copied. After an interruption, run it again.
-# PG_VERSION is moved first: without it no server starts there, and the image's entrypoint creates no new database in a
-# folder that is not empty. BEFORE and AFTER are relative to /volume, "." is its root; NOTE is the file that stays
-# there.
+# Moves a data directory within one volume; files are renamed, not copied. After an interruption at any line, run it
+# again, or run move_back.sh. The old folder is never missing or empty, so the image creates no new database there; and
+# PG_VERSION leaves it first, so that no server starts on a part of the files.
+# BEFORE and AFTER are relative to /volume, "." is its root; NOTE is the file that stays in BEFORE.
 # haop puts templates/common/lib.sh before this script.
 set -eu
 cd /volume
 moving=$AFTER.adopting
-mkdir -p "$(dirname "$AFTER")"
-if [ ! -s "$AFTER/PG_VERSION" ]; then
-    if [ -s "$BEFORE/PG_VERSION" ]; then
-        state=$(LC_ALL=C pg_controldata -D "$BEFORE" | sed -n 's/^Database cluster state: *//p')
-        if [ "$state" != 'shut down' ] || [ -e "$BEFORE/postmaster.pid" ]; then
-            echo "PostgreSQL was not shut down cleanly (state: ${state:-unknown})"
-            exit 3
-        fi
-    elif [ ! -s "$moving/PG_VERSION" ]; then
-        echo "no data directory in $BEFORE"
-        exit 4
+
+has_data() { grep -qsx '[0-9.]\{1,\}' "$1/PG_VERSION"; }  # node.sh puts a text under that name into the volume's root
+
+save_settings() {  # data directory; PostgreSQL does not need this file
+    if [ -e "$1/postgresql.auto.conf" ]; then cp -p "$1/postgresql.auto.conf" "$AFTER.adopted.conf.new"; else : >"$AFTER.adopted.conf.new"; fi
+    flush .
+    mv "$AFTER.adopted.conf.new" "$AFTER.adopted.conf"
+}
+
+write_note() {
+    mkdir -p "$BEFORE"
+    printf '%s\n' "haop moved the data directory to $AFTER in this volume; it belongs to the cluster $CLUSTER." >"$BEFORE/$NOTE"
+}
+
+if has_data "$AFTER"; then write_note; flush .; exit; fi
+if has_data "$BEFORE"; then
+    state=$(LC_ALL=C pg_controldata -D "$BEFORE" | sed -n 's/^Database cluster state: *//p')
+    if [ "$state" != 'shut down' ] || [ -e "$BEFORE/postmaster.pid" ]; then
+        echo "PostgreSQL was not shut down cleanly (state: ${state:-unknown})"
+        exit 3
     fi
-    if [ "$BEFORE" = . ]; then
-        mkdir -p "$moving"
-        chmod 700 "$moving"
-        for entry in PG_VERSION * .[!.]*; do
-            case $entry in "${AFTER%%/*}" | "${AFTER%%/*}".* | lost+found) continue ;; esac
-            if [ -e "$entry" ]; then mv "$entry" "$moving/"; fi
-        done
-    elif [ ! -e "$moving" ]; then
-        mv "$BEFORE" "$moving"
-    fi
-    if [ ! -e "$AFTER.adopted.conf" ]; then
-        cp -p "$moving/postgresql.auto.conf" "$AFTER.adopted.conf.new"
-        flush .
-        mv "$AFTER.adopted.conf.new" "$AFTER.adopted.conf"
-    fi
-    : >"$moving/postgresql.auto.conf"
-    chown --reference="$moving/PG_VERSION" "$moving" 2>/dev/null || chown postgres:postgres "$moving"
-    mv "$moving" "$AFTER"
+    mkdir -p "$moving"
+    save_settings "$BEFORE"
+    write_note
+    flush .
+    mv "$BEFORE/PG_VERSION" "$moving/"
+    flush .
+elif has_data "$moving"; then
+    write_note
+else
+    echo "no data directory in $BEFORE"
+    exit 4
 fi
-if [ "$BEFORE" != . ]; then mkdir -p "$BEFORE"; fi
-printf '%s\n' "haop moved the data directory to $AFTER in this volume; it now belongs to the cluster $CLUSTER." >"$BEFORE/$NOTE"
+for path in "$BEFORE"/* "$BEFORE"/.[!.]*; do
+    case $path in "$BEFORE/$NOTE" | "./${AFTER%%/*}" | "./${AFTER%%/*}".* | ./lost+found) continue ;; esac
+    if [ -e "$path" ]; then mv "$path" "$moving/"; fi
+done
+if [ ! -e "$AFTER.adopted.conf" ]; then save_settings "$moving"; fi  # an earlier release saved them only here
+: >"$moving/postgresql.auto.conf"
+chown "$(stat -c %u:%g "$moving/PG_VERSION")" "$moving" "$moving/postgresql.auto.conf"
+chmod 700 "$moving"
+flush .
+mv "$moving" "$AFTER"
 flush .

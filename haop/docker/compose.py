@@ -2,12 +2,14 @@
 
 import os
 import re
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from haop.errors import BadConfiguration, CommandFailed, Refused
 from haop.model.service import Service
+from haop.model.text import shortened
 from haop.system.programs import run, watch
 
 # The oldest tested version; 2.20 introduced `up --no-start` and the long syntax of secrets.
@@ -32,6 +34,13 @@ _PASSED_ENV = (
     "no_proxy",
 )
 
+# In the log of a build, by BuildKit or by the legacy builder: the start of a step, and what its program prints.
+_STEP = re.compile(r"#\d+ \[|Step \d+/\d+ :")
+_OUTPUT = re.compile(
+    r"(#\d+ \d+\.\d+ |(?![#>-]|\d|\[|ERROR|Dockerfile:|failed to solve|The command|Removing|Service|Image|target))"
+    r"(?P<text>.+)"
+)
+_COLOUR = re.compile(r"\x1b\[\d*m")
 _UNREADABLE = re.compile(r"failed to read (.*\.env): line \d+: (unterminated quoted value|unexpected character)?")
 
 
@@ -76,7 +85,8 @@ class Compose:
         """
         builders = {each.image: each.name for each in reversed(services) if each.build and each.image}
         if names := [name for image, name in builders.items() if not has_image(image)]:
-            self.run("build", *names, report=report)
+            with _with_cause(report) as noting:
+                self.run("build", *names, report=noting)
 
     def hashes(self) -> dict[str, str]:
         """The hash of each service's configuration, as in the labels of Compose's containers."""
@@ -106,7 +116,30 @@ def build(image: str, folder: Path, arguments: Mapping[str, str], report: Callab
         CommandFailed: with the last lines of its output.
     """
     options = [f"--build-arg={name}={value}" for name, value in arguments.items()]
-    watch(("docker", "build", "--force-rm", "--tag", image, *options, str(folder)), report, environment=_environment())
+    argv = ("docker", "build", "--force-rm", "--tag", image, *options, str(folder))
+    with _with_cause(report) as noting:
+        watch(argv, noting, environment=_environment())
+
+
+@contextmanager
+def _with_cause(report: Callable[[str], None]) -> Iterator[Callable[[str], None]]:
+    """A failed build ends with its instruction and an exit code; the reason is in the output of that step."""
+    printed: deque[str] = deque(maxlen=3)
+
+    def note(line: str) -> None:
+        report(line)
+        text = _COLOUR.sub("", line).strip()
+        if _STEP.match(text):
+            printed.clear()
+        elif found := _OUTPUT.fullmatch(text):
+            printed.append(found["text"])
+
+    try:
+        yield note
+    except CommandFailed as error:
+        program, _, end = _COLOUR.sub("", error.message).partition(": ")
+        cause = " / ".join(line for line in dict.fromkeys(printed) if line not in end)
+        raise CommandFailed(f"{program}: {cause} / {shortened(end, 300)}" if cause else error.message) from error
 
 
 def check_version() -> None:

@@ -2,6 +2,7 @@
 
 import logging
 import os
+import re
 import socket
 import struct
 import time
@@ -31,6 +32,7 @@ T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
 # API 1.41 is that of Docker 20.10, the oldest version in Debian 12 and Ubuntu 22.04.
 _OLDEST_API = (1, 41)
+_OLDEST_PODMAN = [5, 1]
 _SECONDS = 60
 _RETRY_SECONDS = 10
 _LOOPBACK = {"localhost", "127.0.0.1", "::1"}
@@ -73,6 +75,24 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
     except (DockerException, requests.RequestException, OSError) as error:
         raise _connection_error(address, error) from error
     raise Refused(f"Docker {version} is too old", hint="haop needs 20.10 or newer: upgrade Docker")
+
+
+def podman_version(client: APIClient) -> str | None:
+    """The version of Podman; None if the engine is Docker."""
+    with translate_errors("ask Docker for its version"):
+        components = client.version().get("Components") or ()
+    return next((str(each["Version"]) for each in components if "Podman" in each.get("Name", "")), None)
+
+
+def require_capable(client: APIClient) -> None:
+    """Refuse an engine whose API cannot change a restart policy: without that no node can be fenced.
+
+    Raises:
+        Refused: names the engine.
+    """
+    if (found := podman_version(client)) and [int(each) for each in re.findall(r"\d+", found)[:2]] < _OLDEST_PODMAN:
+        hint = "haop needs Podman 5.1 or newer, or Docker"
+        raise Refused(f"Podman {found} cannot change the restart policy of a container", hint=hint)
 
 
 @contextmanager

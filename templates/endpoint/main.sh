@@ -1,8 +1,10 @@
 # --- The service and the commands.
 
 serve() {
-    haproxy=$(command -v haproxy || echo /usr/sbin/haproxy)
-    if [ ! -x "$haproxy" ]; then log_line FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
+    set -- "$(command -v haproxy || echo /usr/sbin/haproxy)"
+    # See the Dockerfile. The container of an earlier release may run this script, too.
+    if [ "$in_container" ] && [ -d /opt/haproxy ]; then set -- /opt/haproxy/haproxy --library-path /opt/haproxy/lib /opt/haproxy/program; fi
+    if [ ! -x "$1" ]; then log_line FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
     mkdir -p "$HAOP_STATE"
     rm -f "$HAOP_STATE"/*
     configure >"$HAOP_STATE/haproxy.cfg"
@@ -12,7 +14,7 @@ serve() {
     trap 'kill "$server" 2>/dev/null || true; exit 0' INT TERM
     while :; do
         # follow.lua logs each change of the route; HAProxy's own log would repeat it.
-        HAOP_PARENT=$$ "$haproxy" -db -f "$HAOP_STATE/haproxy.cfg" 2>"$HAOP_STATE/errors" &
+        HAOP_PARENT=$$ "$@" -db -f "$HAOP_STATE/haproxy.cfg" 2>"$HAOP_STATE/errors" &
         server=$!
         if wait "$server" || [ "$?" -le 128 ]; then break; fi
         log_line WARNING 'HAProxy was killed: start it again'

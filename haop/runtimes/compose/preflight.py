@@ -49,11 +49,12 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
         Refused: with the reason.
     """
     from haop.docker.compose import check_version  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.docker.engine import require_capable  # noqa: PLC0415 - the same
     from haop.docker.orphans import former_name  # noqa: PLC0415 - the same
     from haop.docker.volumes import check_adopted  # noqa: PLC0415 - the same
 
     spec = project.spec
-    _ = containers.client
+    require_capable(containers.client)
     check_version()
     wanted = {f"{name}.{key}": path for name, each in spec.sidecars.items() for key, path in each.folders.items()}
     for key, folder in {"compose.init_scripts": spec.compose.init_scripts, **wanted}.items():

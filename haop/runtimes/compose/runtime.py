@@ -100,8 +100,8 @@ class ContainerNetworks:
             self._connect(name, network)
 
     def _connect(self, name: str, network: str) -> None:
-        alias = self._hosts[name] if network == self._replication else name
-        self._containers.connect(name, network, [alias])
+        aliases = [self._hosts[name]] if network == self._replication else [name, f"{name}.{network}"]
+        self._containers.connect(name, network, aliases)
 
 
 class ComposeRuntime(Runtime):
@@ -471,7 +471,7 @@ class ComposeRuntime(Runtime):
         return None, None
 
     def _image(self, found: Mapping[str, Any]) -> str:
-        return f"{found['Config']['Image']}@{self.stack.containers.digest(found['Image'])}"
+        return f"{found['Config']['Image'].partition('@')[0]}@{self.stack.containers.digest(found['Image'])}"
 
 
 def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:

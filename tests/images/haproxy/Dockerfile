@@ -1,5 +1,5 @@
 # Stand-in for the official haproxy image, from Debian's package: the program and its user.
-FROM debian:bookworm-slim
+FROM debian:forky-slim
 LABEL org.haop.test-double="true"
 
 # No pinned version (DL3008): it follows its Debian suite; an old one would be gone from the mirror.
