@@ -54,6 +54,7 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 | {kind.name: kind.of(ProxySpec()) for kind in ENDPOINTS},
             )
             upgrade = {name: rendering.script(name, spec) for name in ("upgrade.sh", "adoption/adopt.sh")}
+            upgrade |= {"endpoint/client.sh": rendering.script("endpoint/client.sh", spec)}
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack() | upgrade
     project = initialise(folder / "spread", InitOptions(runtime="hosts", engine="patroni")).project
     with (project.root / "haop.toml").open("a") as config:

@@ -11,7 +11,7 @@ USER 0
 RUN set -eu; \
     mkdir -p /opt/haproxy/lib; \
     cp "$(command -v haproxy)" /opt/haproxy/program; \
-    cp -L $(ldd /opt/haproxy/program /usr/lib/*/libgcc_s.so.1 | sed -n 's/.* => \(\/[^ ]*\) .*/\1/p' | sort -u) /opt/haproxy/lib/; \
+    cp -L $(ldd /opt/haproxy/program | sed -n 's/.* => \(\/[^ ]*\) .*/\1/p') /opt/haproxy/lib/; \
     cp -L /usr/lib/*/libgcc_s.so.1 /opt/haproxy/lib/; \
     cp -L "$(ldd /opt/haproxy/program | grep -o '/[^ ]*/ld[^ /]*[.]so[^ ]*' | head -n 1)" /opt/haproxy/haproxy; \
     /opt/haproxy/haproxy --library-path /opt/haproxy/lib /opt/haproxy/program -v

@@ -7,15 +7,14 @@ from collections.abc import Mapping, Sequence
 
 from haop.adoption.record import Account, OldServer
 from haop.cluster import Cluster
+from haop.model.authentication import ADMIN
 from haop.postgres import roles as scram
 from haop.postgres.connection import query
 
 _DISABLE_LOGGING = (
     "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
 )
-_CREATE_POSTGRES = """
-SELECT 'CREATE ROLE postgres SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'postgres') \\gexec
-"""
+_CREATE = "SELECT 'CREATE ROLE {0} SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = '{0}') \\gexec"
 
 
 def script(
@@ -31,9 +30,13 @@ def script(
         quoted = name.replace('"', '""')
         lines.append(f"\\getenv verifier HAOP_VERIFIER_{number}")
         if create:
-            lines.append(_CREATE_POSTGRES)
+            lines.append(_CREATE.format("postgres"))
         rights = "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS" if create else "LOGIN"
         lines.append(f"ALTER ROLE \"{quoted}\" {rights} PASSWORD :'verifier';")
+    if secrets.admin_user == ADMIN:
+        variables["HAOP_VERIFIER_ADMIN"] = scram.verifier(secrets.admin_password)
+        lines += [_CREATE.format(ADMIN), "\\getenv verifier HAOP_VERIFIER_ADMIN"]
+        lines.append(f"ALTER ROLE {ADMIN} LOGIN SUPERUSER PASSWORD :'verifier';")
     roles = {
         "owner": (cluster.project.spec.owner, secrets.database_password),
         "replication": (secrets.replication_user, secrets.replication_password),

@@ -1,32 +1,41 @@
 """`haop adopt`: an existing container's database becomes the first node of a cluster, without copying its data.
 
-All slow steps run while the old server still runs: images, containers, roles. Until it is stopped, the
+All slow steps run while the old server still runs: images, containers, a rehearsal, roles. Until it is stopped, the
 adoption can be abandoned: the project's folder is new, and the old server only has a few more roles. A version
 that is too old for a cluster is copied instead: see `dump.py`.
 """
 
-from collections.abc import Iterator, Sequence
+import json
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop.adoption import accounts, container, dump, override, plan, problems, record
+from haop.adoption import accounts, application, dump, findings, override, plan, problems, proof, record, undo
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
-from haop.errors import HaopError, Refused
+from haop.endpoint.config import PrimaryEndpoint
+from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.config.spec import node_image
+from haop.model.finding import Finding
+from haop.model.service import State
 from haop.operations import placement, render, status, up
 from haop.operations.init import write_project
-from haop.project import guard_hold, load, locks
+from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, load, locks
 from haop.project.audit import audited
+from haop.project.placement import NotPlaced
 from haop.runtimes.compose.preflight import check_settings
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.upgrade import databases
+
+_ENDPOINT = PrimaryEndpoint.name
+_OUTAGES = {"no-primary", "application-refused", "endpoint-refused", "service-replaced"}
 
 
 def execute(
@@ -41,43 +50,99 @@ def execute(
         passwords: the passwords of --passfile.
 
     Raises:
-        HaopError: a step failed; the same command resumes from there.
+        Refused: the rehearsal failed; nothing is left of the project.
+        HaopError: a step failed, and the same command resumes from there; or the adoption was undone.
     """
     state = _write(folder, adoption) if isinstance(adoption, Adoption) else adoption
     if state.released:
         raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
-    cluster = placement.for_up(Cluster.of(load(folder)), progress)
-    project = cluster.project
+    try:
+        try:
+            return _execute(placement.for_up(Cluster.of(load(folder)), progress), state, progress, passwords)
+        except NotPlaced as error:
+            return _execute(placement.adopt(Cluster.of(load(folder)), error.instead), state, progress, passwords)
+    except _RehearsalFailed as error:
+        _abandon(folder, state)
+        message = f"the rehearsal failed, and {state.container} is unchanged: {error.message}"
+        raise Refused(message, hint=error.hint or "remove the cause, then run haop adopt again") from error
+
+
+class _RehearsalFailed(HaopError):
+    """The old server has not been changed or stopped."""
+
+
+class _Undone(HaopError):
+    """The single container runs again."""
+
+
+def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Sequence[str]) -> status.Assessment:
+    project, folder = cluster.project, cluster.project.root
     with (
         locks.held(project, "adopt"),
         guard_hold.hold(project, "adopt"),
-        audited(project, "adopt", node="db1") as outcome,
         _resumable(folder, state),
         connect_client() as docker,
     ):
-        outcome.detail = f"{state.container}, volume {state.taken.volume}"
-        is_first = not state.moved
-        if state.dump and is_first:
-            state = _restore(cluster, state, docker, progress, passwords)
-        elif state.dump and not state.done:
-            _require_unchanged(cluster, state, state.dump.checksum, hint="return to it: haop adopt --undo")
-        elif not state.prepared:
-            _prepare(cluster, state, docker, progress, passwords)
-            state = state.save(folder, prepared=True)
-        elif not state.moved:  # an older haop has not created them yet
-            _create(cluster, progress)
-        if state.override:
-            with progress.step(f"write {Path(state.override.file).name}"):
-                override.write(state.override, state.taken.volume)
-        with defer_signals():  # the application has no database during these steps
-            state = _take_over(cluster, state, docker, progress, is_first=is_first)
-        assessment = up.up(cluster, progress)
-        if state.dump and not state.done:
-            with progress.step("make statistics") as say:
-                outcome.detail = "; ".join([outcome.detail, *databases.analyse(cluster, say)])
-        state.save(folder, done=True)
+        try:
+            with audited(project, "adopt", node="db1") as outcome:
+                outcome.detail = f"{state.container}, volume {state.taken.volume}"
+                state = _take_over(cluster, state, docker, progress, passwords)
+                assessment = up.up(cluster, progress)
+                if state.dump and not state.done:
+                    state = replace(state, dump=replace(state.dump, counters=databases.counters(cluster)))
+                    with progress.step("make statistics") as say:
+                        outcome.detail = "; ".join([outcome.detail, *databases.analyse(cluster, say)])
+        except proof.Failed as error:
+            raise _undone(cluster, progress, error) from error
+        state = state.save(folder, done=True)
+        if state.override and not state.placeholder:
+            findings.note_placeholder(folder, state)
         _create(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
     return assessment
+
+
+def _take_over(
+    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
+) -> Record:
+    """All steps until the application works with db1.
+
+    Raises:
+        proof.Failed: it does not, and the adoption can be undone without a loss.
+    """
+    folder, is_first = cluster.project.root, not state.moved
+    if state.dump and is_first:
+        state = _restore(cluster, state, docker, progress, passwords)
+    elif state.dump and not state.done:
+        _require_unchanged(cluster, state, state.dump.checksum, hint="return to it: haop adopt --undo")
+    elif not state.prepared:
+        _prepare(cluster, state, docker, progress, passwords)
+        state = state.save(folder, prepared=True)
+    elif not state.moved:  # an older haop has not created them yet
+        _create(cluster, progress)
+    if lines := state.override:
+        with progress.step(f"write {Path(lines.file).name}"):
+            if state.done and not override.is_written(lines):
+                lines = override.for_present_service(lines, state.taken.volume)
+                state = replace(state, override=lines).save(folder)
+            override.write(lines, state.taken.volume)
+    if not is_first:  # `haop up` decides which node is the primary by now
+        if lines:
+            with progress.step(f"start {lines.service}"):
+                application.start(lines.project, lines.service)
+                cluster.runtime.containers(_ENDPOINT).exists(_ENDPOINT)  # finds the new container
+        return state
+    before = {} if state.dump else _settings(cluster, state, docker)
+    with proof.client(cluster, state) as client, defer_signals():  # the application has no database meanwhile
+        return _switch(cluster, _move(cluster, state, docker, progress), client, before, progress)
+
+
+def outages(assessment: status.Assessment) -> list[Finding]:
+    """The findings with which the application cannot work."""
+    return [
+        each
+        for each in assessment.findings
+        if each.code in _OUTAGES or (each.code, each.node) == ("addon-down", _ENDPOINT)
+    ]
 
 
 def is_complete(state: Record) -> bool:
@@ -103,16 +168,49 @@ def _prepare(
     old, spec = docker.find(state.container), cluster.project.spec
     if not old.running:
         raise HaopError(f"{old.name} is not running", hint=f"docker start {old.name}, then run haop adopt again")
-    with progress.step("check settings, images and names"):
-        if node_image(spec).startswith(f"haop-adopted-{spec.name}:"):
-            docker.tag(old, node_image(spec))
-        check_settings(Containers(spec.name, cluster.secrets.cluster_id), node_image(spec), cluster.settings())
-    _create(cluster, progress)
+    if node_image(spec).startswith(f"haop-adopted-{spec.name}:"):
+        docker.tag(old, node_image(spec))
+    _rehearse(cluster, state, progress)
     with progress.step(f"create haop's roles in {old.name}, write a checkpoint"):
         server = docker.query_server(old)
         known = plan.known_passwords(old, server, passwords)
         docker.run_script(old, accounts.script(cluster, state.accounts, server, known))
         docker.checkpoint(old)
+
+
+def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
+    """Create the images and containers, and try them."""
+    spec = cluster.project.spec
+    try:
+        with progress.step("check settings, images and names"):
+            containers = cluster.runtime.containers("db1")
+            check_settings(containers, node_image(spec), cluster.settings())
+            containers.remove(spec.nodes[1].name)  # of a rehearsal that was interrupted
+        _create(cluster, progress)
+        with progress.step("rehearse: a throwaway node and the endpoint, from the application's network"):
+            proof.rehearse(cluster, state)
+        _create(cluster, NO_PROGRESS)
+    except NotPlaced:
+        raise
+    except HaopError as error:
+        raise _RehearsalFailed(error.message, hint=None if "haop" in (error.hint or "") else error.hint) from error
+
+
+def _abandon(folder: Path, state: Record) -> None:
+    """Remove all that haop has created."""
+    cluster = Cluster.of(load(folder))
+    with connect_client() as docker, suppress(HaopError):
+        cluster.runtime.down(volumes=True, report=lambda _: None)
+        if state.override:
+            docker.remove_volume(f"{state.override.project.name}_haop-empty")
+        if state.dump:
+            docker.remove_volume(cluster.project.spec.adopted["db1"])
+    for name in (STACK, STATE):
+        shutil.rmtree(folder / name, ignore_errors=True)
+    for name in (CONFIG, ENV, f"{ENV}.example"):
+        (folder / name).unlink(missing_ok=True)
+    if [path.name for path in folder.iterdir()] == [".gitignore"]:
+        shutil.rmtree(folder)
 
 
 def _create(cluster: Cluster, progress: Progress) -> None:
@@ -136,13 +234,13 @@ def _restore(
     known = plan.known_passwords(old, server, passwords)
     if reasons := problems.of_server(old, server, len(spec.nodes), known):
         raise HaopError("; ".join(reason.message for reason in reasons), hint=reasons[0].hint)
-    check_settings(containers, node_image(spec), cluster.settings())
     docker.create_volume(spec.adopted["db1"])
-    _create(cluster, progress)
+    _rehearse(cluster, state, progress)
     if state.override:  # only to see that Compose accepts it; until the cluster has the data, the old service must work
         with defer_signals():
             override.write(state.override, state.taken.volume)
             override.remove(state.override)
+    old = docker.with_exact_image(old)
     transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=state.taken)
     try:
         with progress.step(f"stop {old.name}"):
@@ -163,31 +261,71 @@ def _require_unchanged(cluster: Cluster, state: Record, checksum: str, hint: str
         raise HaopError(f"{state.container} was started again after its stop, and may have newer data", hint=hint)
 
 
-def _take_over(
-    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, *, is_first: bool
+def _settings(cluster: Cluster, state: Record, docker: OldContainerClient) -> dict[str, str | None]:
+    """The settings of a new session of the application on the old server, as far as its restart would keep them."""
+    if not (old := docker.find(state.id)).running:  # an earlier call has stopped it
+        return {}
+    pending = docker.query_server(old).pending
+    try:
+        found = json.loads(docker.ask(old, cluster.accounts.application, proof.settings_query(cluster.project.spec)))
+    except HaopError:  # its pg_hba.conf may admit that role only from the network
+        return {}
+    return {name: value for name, value in found.items() if name not in pending}
+
+
+def _move(cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress) -> Record:
+    if state.moved:
+        return state
+    spec, taken = cluster.project.spec, state.taken
+    with progress.step(f"stop {state.container}"):
+        docker.stop(state.id)
+    with progress.step(f"prepare volume {taken.volume}: move data from {taken.before} to {taken.after}"):
+        docker.move(state.container, node_image(spec), taken, spec.name)
+    return state.save(cluster.project.root, moved=True)
+
+
+def _switch(
+    cluster: Cluster, state: Record, client: proof.Client, before: Mapping[str, str | None], progress: Progress
 ) -> Record:
-    """Stop the old container, and start the first node on its data, with the endpoint in its place."""
-    spec, taken, compose_override = cluster.project.spec, state.taken, state.override
-    if not state.moved:
-        with progress.step(f"stop {state.container}"):
-            docker.stop(state.id)
-        with progress.step(f"prepare volume {taken.volume}: move data from {taken.before} to {taken.after}"):
-            docker.move(state.container, node_image(spec), taken, spec.name)
-        state = state.save(cluster.project.root, moved=True)
-    with (
-        progress.step(f"start db1{f' and {compose_override.service}' if compose_override else ''}"),
-        ThreadPoolExecutor(1) as pool,
-    ):
-        service = (
-            pool.submit(container.start, compose_override.project, compose_override.service)
-            if compose_override
-            else None
-        )
-        if is_first:  # later `haop up` decides: another node may be the primary by then
-            cluster.runtime.start(cluster.services()["db1"])
-        if service:
-            service.result()
+    """Start the first node and the endpoint, and connect as the application; its own clients wait meanwhile."""
+    lines, runtime, services = state.override, cluster.runtime, cluster.services()
+    held_until = 0.0  # without the override the application reaches db1 at its published port
+    try:
+        with progress.step(f"start db1{f' and {lines.service}' if lines else ''}"), ThreadPoolExecutor(1) as pool:
+            node = pool.submit(runtime.start, services["db1"])
+            if lines:
+                application.create(lines.project, lines.service)
+                held_until = proof.hold_clients(client)
+                application.start(lines.project, lines.service)
+            else:
+                runtime.start(services[_ENDPOINT])
+            node.result()
+        with progress.step(f"connect as {cluster.project.spec.owner}, compare the settings"):
+            proof.verify(cluster, state, client, before)
+    except (proof.Failed, CommandFailed) as error:
+        if state.dump:  # its old volume gets none of the commits that were made since
+            has_run = bool(held_until) and runtime.state(_ENDPOINT).state is State.RUNNING
+            if lines:
+                runtime.kill(_ENDPOINT)
+            if not lines or (has_run and SYSTEM_CLOCK.now().timestamp() >= held_until):
+                hint = "clients may have written meanwhile; see: haop status; to return without that: haop adopt --undo"
+                raise HaopError(error.message, hint=hint) from error
+        raise proof.Failed(error.message) from error
+    if lines:
+        proof.admit_clients(cluster)
     return state
+
+
+def _undone(cluster: Cluster, progress: Progress, error: HaopError) -> HaopError:
+    state = Record.read(cluster.project.root)
+    assert state
+    try:
+        with defer_signals():
+            undo.execute(cluster, state, progress)
+    except HaopError as second:
+        return _Undone(f"{error.message}; then the return failed: {second.message}", hint="haop adopt --undo")
+    message = f"the adoption was undone, and {state.container} runs as before: {error.message}"
+    return _Undone(message, hint="remove the cause, then run haop adopt again")
 
 
 @contextmanager
@@ -195,6 +333,8 @@ def _resumable(folder: Path, state: Record) -> Iterator[None]:
     """Turn refusals into errors, because something was changed, and add a hint on how to resume."""
     try:
         yield
+    except (_RehearsalFailed, _Undone, NotPlaced):
+        raise
     except HaopError as error:
         resume = f"run it again to resume: {state.command(folder)}"
         hint = f"{error.hint}; then {resume}" if error.hint and "haop adopt" not in error.hint else error.hint or resume

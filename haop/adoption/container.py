@@ -1,26 +1,27 @@
-"""The existing container that `haop adopt` takes over, and the Compose project that it belongs to."""
+"""The existing container that `haop adopt` takes over."""
 
 import json
-import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
 import docker
 from docker.errors import APIError, NotFound
 
-from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer
+from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer, Override
+from haop.adoption.service_keys import READ_VARIABLES
+from haop.docker import registry
 from haop.docker.containers import GUEST, IDENTITY
-from haop.docker.engine import connect, run_inside, stop_container, translate_errors
+from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
 from haop.docker.volumes import exists, users
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
-from haop.postgres.connection import query
+from haop.postgres.connection import Login, query
 from haop.runtimes import work
 from haop.system.files import shipped
-from haop.system.programs import run
 from haop.system.progress import Work
 from haop.system.waiting import NO_LIMIT_SECONDS, wait_for_call, wait_until
 
@@ -29,7 +30,7 @@ _FOLDER, _FILES, _ENV_FILES = (f"{_STACK}.{name}" for name in ("working_dir", "c
 _ONEOFF = "com.docker.compose.oneoff"
 _STOP_SECONDS, _ANSWER_SECONDS = 600, 120.0
 _BACKUP = re.compile(r"backup|pg_dump|pgdump|barman|wal-g|pgbackrest", re.IGNORECASE)  # in an image or a command
-_SHARED_NETWORKS = {"bridge", "host", "none"}
+_SHARED_NETWORKS = {"bridge", "host", "none", "podman"}
 
 _RUN_SQL = Path(__file__).with_name("ask.sh").read_text(encoding="utf-8")
 _MOVE, _MOVE_BACK = (
@@ -41,8 +42,10 @@ _MOVE, _MOVE_BACK = (
 _OPTIONS = {"PGOPTIONS": session.options(session.superuser_settings(15))}
 
 _HBA_RULES = "WITH pg_hba_file_rules AS ({}) SELECT json_build_object("
-
-_START_SECONDS = 600.0  # an image may have to be pulled or built
+_SOCKET_FOLDERS = {"/var/run/postgresql", "/run/postgresql"}
+# Extensions with which a server connects to others.
+_CONNECTS_OUT = """SELECT extname FROM pg_extension
+    WHERE extname ~ '^(dblink|http|pg_net|pglogical|citus|aws_.*|pl(python3?|perl|tcl)u|(?!file).*_fdw)$'"""
 
 
 class OldContainerClient:
@@ -83,18 +86,26 @@ class OldContainerClient:
 
     def _describe(self, found: Mapping[str, Any]) -> OldContainer:
         config, host, labels = found["Config"], found["HostConfig"], found["Config"]["Labels"] or {}
-        environment = dict(entry.partition("=")[::2] for entry in config["Env"] or [])
+        environment = dict(_variables(config))
         mounts = tuple(
-            Mount(m.get("Name") or m["Source"], m["Destination"], bool(re.fullmatch("[0-9a-f]{64}", m.get("Name", ""))))
+            Mount(
+                m.get("Name") or m["Source"],
+                m["Destination"],
+                anonymous=bool(re.fullmatch("[0-9a-f]{64}", m.get("Name", ""))),
+                read_only=not m["RW"],
+            )
             for m in found["Mounts"]
             if m["Type"] in {"volume", "bind"}
         )
         state, neighbours = found["State"], self._neighbours(found)
         running = state["Running"] and not state["Paused"] and not state["Restarting"]
+        environment |= self._from_files(found["Id"], environment) if running else {}
+        with translate_errors(f"inspect the image {config['Image']}"):
+            of_image = dict(_variables(self._client.inspect_image(found["Image"])["Config"]))  # type: ignore[no-untyped-call]
         return OldContainer(
             id=found["Id"],
             name=found["Name"].lstrip("/"),
-            image=self._image(config["Image"], found["Image"]),
+            image=config["Image"],
             image_name=config["Image"],
             service=labels.get(_SERVICE),
             stack=labels.get(_STACK),
@@ -105,17 +116,54 @@ class OldContainerClient:
             managed_by_haop=IDENTITY in labels or GUEST in labels,
             user=config["User"],
             environment=environment,
-            password=self._password(found["Id"], environment) if running else "",
-            variables=self._variables(found),
+            password=environment.get("POSTGRES_PASSWORD", ""),
+            variables=tuple(dict.fromkeys(value for _, value in self.variables(found))),
             mounts=mounts,
             published=_published(host["PortBindings"] or {}),
             is_public=_is_public(host),
             host_network=host["NetworkMode"] == "host",
-            limits=_limits(host),
+            own_environment={name: value for name, value in environment.items() if of_image.get(name) != value},
+            memory=host["Memory"] or 0,
+            cpus=(host["NanoCpus"] or 0) / 1e9,
+            shm_size=host["ShmSize"] or 0,
+            networks=self._networks(found),
+            extra_hosts=tuple(host["ExtraHosts"] or ()),
+            dns=tuple(host["Dns"] or ()),
+            dns_search=tuple(host["DnsSearch"] or ()),
+            network_users=self._network_users(found),
+            socket_users=self._socket_users(found["Id"], mounts),
             neighbours=_names(neighbours),
             backup_containers=_names(c for c in neighbours if _BACKUP.search(f"{c['Image']} {c['Command']}")),
             volume_users=self._volume_users(found["Id"], mounts, environment.get("PGDATA", "")),
         )
+
+    def require_capable(self) -> None:
+        require_capable(self._client)
+
+    @property
+    def is_podman(self) -> bool:
+        return podman_version(self._client) is not None
+
+    def of_service(self, lines: Override) -> dict[str, Any] | None:
+        """The newest container of the adopted service, as Docker lists it; with or without haop's lines."""
+        labels = [f"{_STACK}={lines.project.name}", f"{_SERVICE}={lines.service}", f"{_ONEOFF}=False"]
+        with translate_errors("list containers"):
+            return next(iter(self._client.containers(all=True, filters={"label": labels})), None)
+
+    def with_exact_image(self, old: OldContainer) -> OldContainer:
+        """A tag may move to an image whose libraries sort text differently, but `haop upgrade` needs it."""
+        name = old.image_name
+        with translate_errors(f"inspect the image {name}"):
+            identity = self._client.inspect_container(old.id)["Image"]
+            if "@" in name:
+                return old
+            if digest := registry.published_digest(self._client, name, identity):
+                return replace(old, image=f"{registry.tag_of(name)}@{digest}")
+            with suppress(NotFound):
+                if self._client.inspect_image(name)["Id"] == self._client.inspect_image(identity)["Id"]:  # type: ignore[no-untyped-call]
+                    return old
+        hint = f"give the running image a tag: docker tag {identity[7:19]} NAME; then run the service with that tag"
+        raise Refused(f"{name} is now another image than the one that runs, which is in no registry", hint=hint)
 
     def query_server(self, old: OldContainer) -> OldServer:
         """Query the container's server.
@@ -134,6 +182,22 @@ class OldContainerClient:
         )
         free, *links = disk.splitlines()
         return OldServer.from_rows(answer, [PurePosixPath(link).name for link in links], int(free.split()[3]) * 1024)
+
+    def connects_out(self, old: OldContainer, server: OldServer) -> bool:
+        """Whether the server seems to connect to other services."""
+        if server.subscriptions or server.settings.get("archive_mode", "off") != "off":
+            return True
+        names = "\n".join(name for name in server.names if name not in server.closed and "\n" not in name)
+        return bool(self._sql(old, _CONNECTS_OUT, {**_OPTIONS, "HAOP_DATABASES": names}).strip())
+
+    def ask(self, old: OldContainer, login: Login, statement: str) -> str:
+        """The answer in a session of that role, with nothing but the server's settings."""
+        variables = {"HAOP_LOGIN": login.user, "HAOP_PASSWORD": login.password, "HAOP_DATABASES": login.database}
+        return self._sql(old, statement, {**variables, "PGOPTIONS": ""})
+
+    def run_shell(self, container: OldContainer, script: str, variables: Mapping[str, str]) -> None:
+        """Run a script as the user postgres, however long it takes."""
+        self._shell(container.id, script, "postgres", variables, NO_LIMIT_SECONDS)
 
     def await_server(self, reference: str, folder: Path | None = None) -> tuple[OldContainer, OldServer]:
         """Wait until the server of a container that was just started answers; the arguments are those of `find`."""
@@ -178,6 +242,12 @@ class OldContainerClient:
         """Remove a volume, unless it is missing or in use."""
         with suppress(APIError):
             self._client.remove_volume(name)
+
+    def volume_created(self, name: str) -> str | None:
+        """When a volume was created, in ISO 8601; None if it does not exist."""
+        with translate_errors(f"inspect the volume {name}"), suppress(NotFound):
+            return str(self._client.inspect_volume(name)["CreatedAt"])
+        return None
 
     def has_volume(self, name: str) -> bool:
         """Whether the volume or folder exists."""
@@ -275,13 +345,14 @@ class OldContainerClient:
             finally:
                 self._client.remove_container(helper, force=True, v=False)  # the volume may be an anonymous one
 
-    def _variables(self, found: Mapping[str, Any]) -> tuple[str, ...]:
+    def variables(self, found: Mapping[str, Any]) -> list[tuple[str, str]]:
+        """The variables of a container, and of the running ones of its Compose project."""
         configs = [found["Config"]]
         if stack := (found["Config"]["Labels"] or {}).get(_STACK):
             with translate_errors(f"inspect the containers of {stack}"), suppress(NotFound):
                 listed = self._client.containers(filters={"label": f"{_STACK}={stack}"})
                 configs += [self._client.inspect_container(each["Id"])["Config"] for each in listed]
-        return tuple(dict.fromkeys(entry.partition("=")[2] for config in configs for entry in config["Env"] or ()))
+        return [pair for config in configs for pair in _variables(config)]
 
     def _work(self, container: str) -> list[Work]:
         listing = self._shell(container, work.LIST_PROCESSES, "postgres")
@@ -291,6 +362,7 @@ class OldContainerClient:
         self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None, seconds: int | None = None
     ) -> str:
         environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
+        environment |= {"HAOP_PASSWORD": old.password, "HAOP_DATABASES": "template1"}
         return self._shell(old.id, _RUN_SQL, "postgres", {**environment, **(variables or {})}, seconds)
 
     def _shell(
@@ -310,26 +382,32 @@ class OldContainerClient:
             raise HaopError(f"the database does not answer: {' / '.join(last) or f'exit code {done.code}'}")
         return done.out
 
-    def _password(self, container: str, environment: Mapping[str, str]) -> str:
-        if password := environment.get("POSTGRES_PASSWORD"):
-            return password
-        file = environment.get("POSTGRES_PASSWORD_FILE")
-        with suppress(HaopError):  # the password is then unknown
-            return self._shell(container, 'cat "$POSTGRES_PASSWORD_FILE"', "root").rstrip("\n") if file else ""
-        return ""
+    def _from_files(self, container: str, environment: Mapping[str, str]) -> dict[str, str]:
+        """The image's variables that NAME_FILE gives; one whose file cannot be read is unknown."""
+        found = {}
+        for name in READ_VARIABLES:
+            with suppress(HaopError):
+                if environment.get(f"{name}_FILE") and not environment.get(name):
+                    found[name] = self._shell(container, f'cat "${name}_FILE"', "root").rstrip("\n")
+        return found
 
-    def _image(self, name: str, identity: str) -> str:
-        """An exact reference to this image: a tag may move to an image whose libraries sort text differently."""
-        with translate_errors(f"inspect the image {name}"):
-            image = self._client.inspect_image(identity)  # type: ignore[no-untyped-call]
-        repository = name.partition("@")[0].rpartition(":")[0] or name
-        digests = image["RepoDigests"] or []
-        if exact := next((d for d in digests if d.partition("@")[0] == repository), digests[0] if digests else None):
-            return str(exact)
-        if not {name, f"{name}:latest"}.isdisjoint(image["RepoTags"] or []):
-            return name
-        hint = f"give the running image a tag: docker tag {identity[7:19]} NAME; then run the service with that tag"
-        raise Refused(f"{name} is now another image than the one that runs, which is in no registry", hint=hint)
+    def _networks(self, found: Mapping[str, Any]) -> dict[str, bool]:
+        names = [name for name in found["NetworkSettings"]["Networks"] if name not in _SHARED_NETWORKS]
+        with translate_errors("inspect its networks"):
+            return {name: bool(self._client.inspect_network(name)["Internal"]) for name in names}
+
+    def _network_users(self, found: Mapping[str, Any]) -> tuple[str, ...]:
+        own = {f"container:{found['Id']}", f"container:{found['Name'].lstrip('/')}"}
+        with translate_errors("list containers"):
+            listed = [each for each in self._client.containers() if IDENTITY not in each["Labels"]]
+        return _names(each for each in listed if each["HostConfig"].get("NetworkMode") in own)
+
+    def _socket_users(self, own_id: str, mounts: Sequence[Mount]) -> dict[str, tuple[str, ...]]:
+        shared = (mount.source for mount in mounts if mount.at in _SOCKET_FOLDERS)
+        others = [each for source in shared for each in users(self._client, source) if each["Id"] != own_id]
+        with translate_errors("inspect the containers that use its socket"):
+            configs = {_names([each])[0]: self._client.inspect_container(each["Id"])["Config"] for each in others}
+        return {name: tuple(value for _, value in _variables(config)) for name, config in configs.items()}
 
     def _neighbours(self, found: Mapping[str, Any]) -> list[Mapping[str, Any]]:
         listed: dict[str, Mapping[str, Any]] = {}
@@ -366,6 +444,10 @@ def _facts_query(old: OldContainer) -> str:
     return text
 
 
+def _variables(config: Mapping[str, Any]) -> list[tuple[str, str]]:
+    return [entry.partition("=")[::2] for entry in config.get("Env") or ()]
+
+
 def _names(containers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
     return tuple(sorted(each["Names"][0].lstrip("/") for each in containers))
 
@@ -387,13 +469,6 @@ def _policy(policy: Mapping[str, Any]) -> str:
     return f"{name}:{count}" if count else str(name)
 
 
-def _limits(host: Mapping[str, Any]) -> str:
-    """The container's resource limits that differ from a node's; "" if none do."""
-    memory, cpus, shared = host["Memory"] or 0, host["NanoCpus"] or 0, host["ShmSize"] or 0
-    parts = [f"memory {memory >> 20}m" if memory else "", f"cpus {cpus / 1e9:g}" if cpus else ""]
-    return ", ".join(part for part in (*parts, f"shm_size {shared >> 20}m" if shared > 2**28 else "") if part)
-
-
 def _published(bindings: Mapping[str, Any]) -> dict[int, tuple[str, int]]:
     """Each port of the container with its published address and port; ports that Docker chose are left out."""
     found = {}
@@ -402,26 +477,3 @@ def _published(bindings: Mapping[str, Any]) -> dict[int, tuple[str, int]]:
         if protocol == "tcp" and outside and outside[0]["HostPort"]:
             found[int(port)] = (outside[0]["HostIp"], int(outside[0]["HostPort"]))
     return found
-
-
-def service(project: ComposeProject, name: str) -> dict[str, Any]:
-    """The merged configuration of a service, from all Compose files of the project.
-
-    Raises:
-        CommandFailed: Compose cannot read the files, or they have no such service.
-    """
-    found: dict[str, Any] = json.loads(_compose(project, "config", "--format", "json", name))["services"][name]
-    return found
-
-
-def start(project: ComposeProject, name: str) -> None:
-    """Start one service; Compose recreates its container if the configuration has changed."""
-    _compose(project, "up", "--detach", "--no-deps", name)
-
-
-def _compose(project: ComposeProject, *arguments: str) -> str:
-    options = ["--project-name", project.name, "--project-directory", project.folder]
-    options += [reference for file in project.env_files for reference in ("--env-file", file)]
-    options += [reference for file in project.files for reference in ("--file", file)]
-    argv = ("docker", "compose", *options, *arguments)
-    return run(argv, environment=os.environ, cwd=Path(project.folder), timeout=_START_SECONDS).stdout

@@ -1,17 +1,60 @@
-"""The adoption's hook in `haop up`: the application's Compose file names the project's folder."""
+"""The adoption's hooks in `haop up` and `haop status`. Their modules import Docker's library, which is slow."""
 
-from collections.abc import Sequence
+# ruff: noqa: PLC0415
 
-from haop.cluster import Cluster
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+
+from haop.cluster import Cluster, access, adopted_volume
 from haop.cluster.feature import Feature
+from haop.errors import HaopError
+from haop.model.finding import Finding
+from haop.model.status import ClusterStatus
+from haop.system.progress import Progress
 
 
 class AdoptionFeature(Feature):
-    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
-        if cluster.project.spec.guests:
-            from haop.adoption import override  # noqa: PLC0415 - imports Docker's library, which is slow
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
+        if not cluster.project.spec.guests:
+            return False
+        from haop.adoption import passwords, renamed
+        from haop.adoption.record import Record
 
-            override.follow_rename(cluster.project.root)
+        state = Record.read(cluster.project.root)
+        if not (state and state.override):
+            return False
+        return renamed.follow(cluster, state, progress) or passwords.add_own_superuser(cluster, state)
+
+    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        adopted_volume.require_own_files(cluster)
+
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        if not cluster.project.spec.guests:
+            return
+        from haop.adoption import passwords, service
+
+        passwords.follow(cluster, may_set=True)
+        with suppress(HaopError):  # a finding names the command
+            service.renew(cluster, progress)
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
+        if not cluster.project.spec.guests:
+            return ()
+        from haop.adoption import findings
+
+        return findings.findings(cluster, status)
+
+    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
+        """The application may have a new password of its own; a service without haop's lines has a finding."""
+        codes = {finding.code for finding in findings}
+        if "service-replaced" in codes:
+            findings = [each for each in findings if (each.code, each.node) != ("addon-down", "endpoint")]
+        if cluster.project.spec.guests and "application-refused" in codes:
+            from haop.adoption import passwords
+
+            passwords.follow(cluster, may_set=False)
+            return [*(each for each in findings if each.code not in access.CODES), *access.findings(cluster, status)]
+        return findings
 
 
 FEATURE = AdoptionFeature()

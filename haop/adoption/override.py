@@ -12,9 +12,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import container
-from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override, Record
-from haop.errors import HaopError, Refused
+from haop.adoption import application
+from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override
+from haop.errors import HaopError
 from haop.project import CONFIG, STATE, rendering
 from haop.system import state_file
 
@@ -22,6 +22,9 @@ _BEGIN, _END = "# >>> haop adopt", "# <<< haop adopt"
 _LINES = re.compile(rf"(?ms)^{_BEGIN}\r?$.*?^{_END}\r?$\n?".encode())
 _FOLDER = re.compile(rf"cluster of (.*)/{CONFIG}")
 _EXTENDS = re.compile(r"(?<=extends: \{ file: ).*(?=, service: endpoint)")
+_PROJECT = re.compile(r'(?<=&adopted )"[^"]*"')
+_VOLUMES = re.compile(r'(?<=volumes: )\["haop-empty:.*"\]')
+_NETWORKS = re.compile(r"(?<=networks: \[).*haop-cluster")
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _SETS_COMPOSE_FILE = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
@@ -112,46 +115,64 @@ def write(override: Override, volume: str) -> None:
         raise
 
 
-def follow_rename(root: Path) -> None:
-    """If the folder that the override names is gone, let it name the project's folder. Idempotent."""
-    record = Record.read(root)
-    if not (record and (override := record.override) and is_written(override)):
-        return
-    file, base = Path(override.file).resolve(), Path(override.project.folder).resolve()
-    if not (named := _FOLDER.search(file.read_text(errors="replace"))) or (base / named[1] / CONFIG).exists():
-        return
-    folder = os.path.relpath(root, base)
+def named_folder(override: Override) -> Path | None:
+    """The folder of haop's project that the lines in the file name; None without them."""
+    named = is_written(override) and _FOLDER.search(Path(override.file).read_text(errors="replace"))
+    return Path(override.project.folder, named[1]) if named else None
+
+
+def rewrite(override: Override, root: Path) -> Override:
+    """Let the lines in the file name this folder of haop's project, and the Compose project's present name."""
+    file, folder = Path(override.file).resolve(), os.path.relpath(root, Path(override.project.folder).resolve())
 
     def renamed(text: str) -> str:
         text = _EXTENDS.sub(lambda _: json.dumps(f"{folder}/stack/endpoint/service.yaml"), text)
+        text = _PROJECT.sub(lambda _: json.dumps(override.project.name), text)
         return _FOLDER.sub(lambda _: f"cluster of {folder}/{CONFIG}", text)
 
-    copy = override.copy and str(root / STATE / Path(override.copy).name)
-    replace(record, override=replace(override, text=renamed(override.text), copy=copy)).save(root)
     _replace(file, _LINES.sub(lambda lines: renamed(lines[0].decode()).encode(), file.read_bytes()))
+    return replace(override, text=renamed(override.text))
 
 
-def require_in_place(override: Override, root: Path) -> None:
-    """Raise `Refused` if the application's folder has moved: Compose may take it for another project."""
-    if Path(override.project.folder).resolve() != root.parent:
-        hint = "give the folder its former name"
-        raise Refused(f"the Compose project was adopted in {override.project.folder}, and has moved", hint=hint)
+def for_present_service(override: Override, volume: str) -> Override:
+    """The lines, for a service that may have got another mount point or other networks since they were lost."""
+    config = application.service(override.project, override.service)
+    mounts = [f"haop-empty:{mount['target']}" for mount in _mounts_of(config, override, volume)]
+    text = _VOLUMES.sub(lambda _: json.dumps(mounts), override.text) if mounts else override.text
+    networks = "default, " if config.get("networks") == {"default": None} else ""
+    return replace(override, text=_NETWORKS.sub(f"{networks}haop-cluster", text))
+
+
+def service_without_lines(override: Override, private: Path) -> Mapping[str, Any]:
+    """The service as the user's own files declare it."""
+    file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
+    text = _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
+    files = [str(own) if each == override.file else each for each in override.project.files]
+    with application.temporary(own, text.decode() if text.strip() else "services: {}"):
+        return application.service(replace(override.project, files=files), override.service)
+
+
+def network(override: Override) -> str:
+    """A network of the application on which it reaches the service."""
+    found = application.configuration(override.project, override.service)
+    own = (name for name in found["services"][override.service]["networks"] if name != "haop-cluster")
+    return str(found["networks"][next(own)]["name"])
+
+
+def _mounts_of(config: Mapping[str, Any], override: Override, volume: str) -> list[Mapping[str, Any]]:
+    mounts = config.get("volumes", ())
+    return [each for each in mounts if volume in {each.get("source"), f"{override.project.name}_{each.get('source')}"}]
 
 
 def _verify(override: Override, volume: str) -> None:
     hint = "update Docker Compose"
     try:
-        merged = container.service(override.project, override.service)
+        merged = application.service(override.project, override.service)
     except HaopError as error:
         raise HaopError(f"Compose cannot read haop's lines in {override.file}: {error.message}", hint=hint) from error
     if "io.haop.guest" not in merged.get("labels", {}):
         raise HaopError(f"Compose ignores haop's lines in {override.file}", hint=hint)
-    names = (
-        name
-        for mount in merged["volumes"]
-        for name in (mount.get("source"), f"{override.project.name}_{mount.get('source')}")
-    )
-    if volume in names:
+    if _mounts_of(merged, override, volume):
         raise HaopError(
             f"{override.service} mounts {volume} twice", hint="remove its second mount from your Compose file"
         )

@@ -3,15 +3,15 @@
 For a version that is too old for a cluster, it pulls the new image and rehearses the dump.
 """
 
+import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote
 
-from haop.adoption import container, dump, override, problems, record, rules
+from haop.adoption import application, dump, override, passwords, problems, record, renamed, rules
 from haop.adoption.container import connect_client
 from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark, applicable
 from haop.docker.compose import check_version
@@ -26,8 +26,6 @@ from haop.project import CONFIG, load, rendering
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import NO_PROGRESS, Progress
 
-# A password in a URL, or in a connection string of libpq, JDBC or .NET.
-_EMBEDDED_PASSWORDS = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
 _FIELD = r"(?:\\.|[^:\\])*"
 
 
@@ -42,6 +40,8 @@ class AdoptOptions:
     postgres: int | None = None  # the version and the image for a dump
     image: str | None = None
     passwords: tuple[str, ...] = field(default=(), repr=False)  # of --passfile
+    stop_with_stack: bool | None = None
+    ask_to_stop_with_stack: Callable[[], bool] = lambda: False
 
 
 def plan(
@@ -57,9 +57,12 @@ def plan(
     if not directory and (existing := _existing_in_place_record(reference, base)):
         return _resumed(*existing, options)
     with connect_client() as docker:
+        docker.require_capable()
         old = docker.find(reference, base)
         is_here = old.project is not None and Path(old.project.folder).resolve() == base.resolve()
         in_place = is_here and reference == old.service and not directory
+        if not directory:
+            _require_local_files(old)
         if reference == old.service != old.name and not (is_here or directory) and override.default_file(base):
             raise Refused(
                 f"this folder's Compose project has no container of {reference}; {old.name} belongs to another one",
@@ -73,7 +76,12 @@ def plan(
         if not old.needs_dump and (options.image or options.postgres not in {None, int(old.version)}):
             hint = "adopt it without --postgres and --image; then: haop upgrade"
             raise Refused(f"{old.name} has PostgreSQL {old.version}, and is adopted with its own image", hint=hint)
-        server = docker.query_server(old)
+        old, server = docker.with_exact_image(old), docker.query_server(old)
+        server = replace(server, connects_out=bool(old.networks) and docker.connects_out(old, server))
+        obstacle = "Podman does not report that a service is asked to stop" if docker.is_podman else None
+    obstacle = obstacle if in_place else "only a service that is adopted in the folder of its Compose file can do that"
+    if options.stop_with_stack and obstacle:
+        raise Refused(f"--stop-with-stack: {obstacle}", hint="leave that option out")
     check_version()
     config = _config(old) if in_place else {}
     known = known_passwords(old, server, options.passwords)
@@ -84,6 +92,12 @@ def plan(
     elif in_place:
         unknown = rules.with_new_password(old, server, database, known)
         reasons += problems.in_place(old, server, unknown, config.get("network_mode", ""))
+        sharing = (
+            name
+            for name, values in old.socket_users.items()
+            if {*known.values()}.isdisjoint(passwords.candidates(values))
+        )
+        reasons += problems.of_service(old, config, [*sharing])
     message = f"the cluster cannot have the name of its Compose project, {name}"
     _refuse(old, reasons + applicable((name == old.stack, "name", message, "choose another name: --name")))
     assert not isinstance(database, Remark)
@@ -91,6 +105,9 @@ def plan(
         name=name,
         ports=_ports(old, server, options, in_place=in_place),
         in_place=in_place,
+        service=config,
+        stop_with_stack=not obstacle
+        and (options.ask_to_stop_with_stack() if options.stop_with_stack is None else options.stop_with_stack),
         # The next build of the service would take the image's name.
         image=f"haop-adopted-{name}:{old.id[:12]}" if "build" in config else None,
         dump=_dump_choices(name, old, server, options, progress) if old.needs_dump else None,
@@ -101,6 +118,18 @@ def plan(
         adoption = replace(adoption, override=lines)
     _check_project(folder, adoption)
     return folder, _rehearsed(adoption, server, known, progress) if old.needs_dump else adoption
+
+
+def _require_local_files(old: OldContainer) -> None:
+    """Portainer and Coolify keep the Compose files in their own containers, and write them again at each deployment."""
+    if old.project and not all(map(os.path.exists, (old.project.folder, *old.project.files))):
+        raise Refused(
+            f"the Compose files of {old.name} are not on this machine's disk, in {old.project.folder}: a tool such as "
+            "Portainer or Coolify may manage them, or they were moved",
+            hint=f"adopt it into a folder of its own: haop adopt {old.name} DIR; then, in that tool, remove the "
+            "service, and attach the application to the cluster's network, where db:5432 leads to the primary. If "
+            "they were moved, first run in their folder: docker compose up --detach --force-recreate",
+        )
 
 
 def _dump_choices(
@@ -127,12 +156,15 @@ def _rehearsed(adoption: Adoption, server: OldServer, known: Mapping[str, str], 
 
 
 def _resumed(folder: Path, found: Record, options: AdoptOptions) -> tuple[Path, Record]:
-    """Refuse another version or image than the adoption began with."""
+    """Refuse other choices than the adoption began with."""
     if options.postgres or options.image:
         spec = load(folder).spec
         if options.postgres not in {None, spec.postgres} or options.image not in {None, node_image(spec)}:
             hint = "run it without --postgres and --image; or begin again after: haop adopt --undo"
             raise Refused(f"the cluster in {folder} has the image {node_image(spec)} already", hint=hint)
+    if options.stop_with_stack is not None and options.stop_with_stack != load(folder).spec.stops_with_stack:
+        hint = f"set stop_with_stack under [endpoint] in {folder / CONFIG}, then: haop up"
+        raise Refused(f"{found.container} is adopted already", hint=hint)
     return folder, found
 
 
@@ -162,7 +194,7 @@ def _config(old: OldContainer) -> Mapping[str, Any]:
     assert old.project
     assert old.service
     try:
-        return container.service(old.project, old.service)
+        return application.service(old.project, old.service)
     except CommandFailed as error:
         hint = "set the variables that `docker compose config` needs in this shell"
         raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
@@ -209,7 +241,7 @@ def _existing_in_place_record(service: str, base: Path) -> tuple[Path, Record] |
     """Find a started in-place adoption by its record, because the old container may be gone."""
     for config in sorted(base.glob(f"*/{CONFIG}")):
         if (found := Record.read(config.parent)) and found.override and found.override.service == service:
-            override.require_in_place(found.override, config.parent.resolve())
+            renamed.require_in_place(found.override, config.parent.resolve())
             return config.parent.resolve(), found
     return None
 
@@ -229,7 +261,7 @@ def _existing_record(folder: Path, old: OldContainer) -> Record:
 
 def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) -> dict[str, str]:
     """The password of each role, found by matching --passfile and the Compose variables against its hash."""
-    candidates = [*dict.fromkeys(filter(None, (*given, old.password, *_candidate_passwords(old))))]
+    candidates = [*dict.fromkeys(filter(None, (*given, old.password, *passwords.candidates(old.variables))))]
     needed = {old.login, "postgres", *(database.owner for database in server.databases)}
     found = {}
     for role in server.roles:
@@ -238,13 +270,6 @@ def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) 
             if password := next(matching, None):
                 found[role.name] = password
     return found
-
-
-def _candidate_passwords(old: OldContainer) -> Iterator[str]:
-    for value in old.variables:
-        yield value
-        for embedded in (found[1] for pattern in _EMBEDDED_PASSWORDS if (found := pattern.search(value))):
-            yield from (embedded, unquote(embedded))
 
 
 def read_passfile(passfile: Path) -> tuple[str, ...]:

@@ -1,10 +1,13 @@
 """The reasons to refuse an adoption, each with a hint. Pure."""
 
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import PurePosixPath
+from typing import Any
 
+from haop.adoption import service_keys
 from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldServer, Remark, applicable
+from haop.adoption.service_keys import Fate
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
 
@@ -224,6 +227,32 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
             "hba-restricts",
             "its port is public, and pg_hba.conf restricts clients by role, database or TLS, which would be lost",
             f"publish the port on 127.0.0.1 only; {alternative}",
+        ),
+    )
+
+
+def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection[str]) -> list[Remark]:
+    """Problems of a Compose service; `sharing` are the containers that use its socket, and have no known password."""
+    refused = service_keys.with_fate(config, Fate.REFUSED)
+    refused += [f"a mount of {mount.source}" for mount in old.mounts if mount.source.endswith("docker.sock")]
+    return applicable(
+        (
+            bool(refused),
+            "service-key",
+            f"the endpoint cannot be a service with {', '.join(refused)}",
+            f"remove that; or adopt it into a project of its own: haop adopt {old.name} DIR",
+        ),
+        (
+            bool(old.network_users),
+            "shared-network",
+            f"{', '.join(old.network_users)} shares its network, and would lose it with the container",
+            f"remove network_mode there, and connect to {old.service}",
+        ),
+        (
+            bool(sharing),
+            "shared-socket",
+            f"{', '.join(sharing)} uses its socket, where it needs a password afterwards, and haop finds none there",
+            "give it the password in a variable, such as PGPASSWORD",
         ),
     )
 

@@ -26,6 +26,7 @@ class Mount:
     source: str
     at: str
     anonymous: bool = False
+    read_only: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +45,7 @@ class OldContainer:
 
     id: str
     name: str
-    image: str  # by digest, if it came from a registry
+    image: str  # with its digest, if it came from a registry
     image_name: str = ""  # as the user wrote it
     service: str | None  # the Compose service
     stack: str | None  # the Compose project
@@ -61,7 +62,16 @@ class OldContainer:
     published: Mapping[int, tuple[str, int]] = field(default_factory=dict)  # container port to host address and port
     is_public: bool = False  # a port is published beyond loopback
     host_network: bool = False
-    limits: str = ""
+    own_environment: Mapping[str, str] = field(repr=False, default_factory=dict)  # what its image does not set
+    memory: int = 0  # its limits; 0: none
+    cpus: float = 0.0
+    shm_size: int = 0
+    networks: Mapping[str, bool] = field(default_factory=dict)  # and whether each is internal; without Docker's own
+    extra_hosts: tuple[str, ...] = ()
+    dns: tuple[str, ...] = ()
+    dns_search: tuple[str, ...] = ()
+    network_users: tuple[str, ...] = ()  # running containers that share its network namespace
+    socket_users: Mapping[str, tuple[str, ...]] = field(repr=False, default_factory=dict)  # with their variables
     neighbours: tuple[str, ...] = ()  # running containers on its networks
     backup_containers: tuple[str, ...] = ()  # the neighbours that seem to make backups
     volume_users: tuple[str, ...] = ()  # other running containers that use its volume
@@ -70,6 +80,11 @@ class OldContainer:
     def login(self) -> str:
         """The superuser that the image created."""
         return self.environment.get("POSTGRES_USER") or "postgres"
+
+    @property
+    def database(self) -> str:
+        """The database that the image created."""
+        return self.environment.get("POSTGRES_DB") or self.login
 
     @property
     def version(self) -> str:
@@ -130,12 +145,20 @@ class OldServer:
     logical_slots: tuple[str, ...] = ()
     subscriptions: tuple[str, ...] = ()
     links: tuple[str, ...] = ()  # symbolic links in the data directory
+    pending: tuple[str, ...] = ()  # settings that a reload or a restart would change
+    connects_out: bool = False  # to other servers, or may do so
     free_bytes: int = 0  # on the disk for the standbys' volumes
 
     @classmethod
     def from_rows(cls, row: Mapping[str, Any], links: Sequence[str], free_bytes: int) -> Self:
         lists = ("tablespaces", "slots", "rules", "sources", "locale", "closed", "logical_slots", "subscriptions")
+        row = dict(row)
+        hidden, options = row.pop("hidden"), _options(row.pop("command_line"))
+        visible = {name.lower() for name in row["settings"]}
         parts = {
+            "settings": {name: value for name, value in (hidden | options).items() if name not in visible}
+            | row["settings"],
+            "pending": tuple(row["pending"]),
             "databases": tuple(OldDatabase(**database) for database in row["databases"]),
             "roles": tuple(OldRole(**role) for role in row["roles"]),
             "hba_trust_lines": tuple(map(tuple, row["hba_trust_lines"])),
@@ -149,6 +172,16 @@ class OldServer:
     def names(self) -> tuple[str, ...]:
         """The database names."""
         return tuple(database.name for database in self.databases)
+
+
+def _options(command_line: str) -> dict[str, str]:
+    """The settings in `postmaster.opts`.
+
+    >>> _options('/bin/postgres "-c" "shop.name=a b" "--work-mem=8MB" "-cTimeZone=UTC" "-N" "7"')
+    {'shop.name': 'a b', 'work_mem': '8MB', 'timezone': 'UTC'}
+    """
+    found = re.findall(r""""(?:-c" "|-c|--)([\w.-]+)=(.*?)"(?= "|$)""", command_line.strip())
+    return {name.lower().replace("-", "_"): value for name, value in found}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -209,6 +242,12 @@ class Override:
     copy: str | None  # a backup of the user's file that the lines are appended to; None: the file is new
     text: str
 
+    @property
+    def port(self) -> int:
+        """The port at which the application reaches the service."""
+        found = re.search(r'HAOP_PORT: "(\d+)"', self.text)
+        return int(found[1]) if found else 5432
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dump:
@@ -219,6 +258,7 @@ class Dump:
     outage_seconds: int  # as rehearsed
     checksum: str = ""  # of the old data when they were dumped
     since: str = ""  # ISO 8601: the cluster may have writes since then
+    counters: str = ""  # identifies the statistics that have counted these writes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -243,6 +283,7 @@ class Adoption:
         old, after, before = self.container, self.taken.after, self.taken.before
         conf = f"{after}.adopted.conf"
         back = f"cp {conf} {after}/postgresql.auto.conf && rm -f {conf} {after}.lock && "
+        back += "rm -f PG_VERSION haop.starts && { [ -d pgdata ] || rm -f pgdata; } && "
         if before == ".":
             back += f"mv {after}/* . && rmdir {after} && rm {NOTE}"
         else:
@@ -270,6 +311,8 @@ class Record:
     override: Override | None = None  # only for an in-place adoption
     dump: Dump | None = None
     postgres: int | None = None  # the cluster's first version; older releases did not record it
+    image: str = ""  # of the old container, as the user wrote it; the same
+    placeholder: str = ""  # when the volume was created that the service has in place of the data
     prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
     done: bool = False
@@ -288,6 +331,7 @@ class Record:
             override=adoption.override,
             dump=adoption.dump,
             postgres=adoption.spec.postgres,
+            image=old.image_name,
         )
 
     @classmethod

@@ -1,11 +1,14 @@
 """How an existing database becomes a cluster: roles, passwords and settings. Pure."""
 
 import re
+import secrets
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network
+from typing import Any
 
+from haop.adoption import surroundings
 from haop.adoption.record import (
     Account,
     AdoptedVolume,
@@ -16,6 +19,7 @@ from haop.adoption.record import (
     Remark,
     applicable,
 )
+from haop.model.authentication import ADMIN_KEY
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
@@ -25,8 +29,6 @@ from haop.model.config.spec import ClusterSpec, NodeSpec
 _DROPPED = OWN_PARAMETERS | {"password_encryption", "dynamic_shared_memory_type", "log_directory", "log_filename"}
 _SENDERS = {"max_wal_senders", "max_replication_slots"}
 _HAOP_ROLES = {"REPLICATION_USER": "replicator", "REWIND_USER": "rewinder", "MONITOR_USER": "monitor"}
-# Values that python-dotenv and Compose both read from .env, between single quotes.
-_VALID_IN_ENV = re.compile(r"[^\x00-\x1f]*[^\\\x00-\x1f]")
 _KEYS = ("POSTGRES_PASSWORD", "DATABASE_PASSWORD")
 
 _UNSAFE = {
@@ -34,8 +36,18 @@ _UNSAFE = {
     "full_page_writes": "pg_rewind does not work",
     "synchronous_commit": "acknowledged commits can be lost",
 }
-# Mounts that are read only when a database is initialised, or whose settings are carried over.
-_UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql")
+# PostgreSQL's defaults, where a new cluster has others that neither replication nor haop needs.
+PLAIN_DEFAULTS = {
+    "client_connection_check_interval": "0",
+    "log_lock_waits": "off",
+    "log_min_duration_statement": "-1",
+    "log_parameter_max_length": "-1",
+    "log_temp_files": "-1",
+    "tcp_keepalives_count": "0",
+    "tcp_keepalives_idle": "0",
+    "tcp_keepalives_interval": "0",
+}
+_LOGS_LOCK_WAITS_SINCE = 19
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,6 +67,8 @@ class Choices:
     name: str
     ports: tuple[int, ...]  # one for each node
     in_place: bool = False
+    service: Mapping[str, Any] = field(default_factory=dict, repr=False)  # its Compose configuration, if in place
+    stop_with_stack: bool = False
     image: str | None = None  # a new tag for the old image
     dump: DumpChoices | None = None
 
@@ -79,6 +93,9 @@ def decide(
         accepted = {name: value for name, value in server.settings.items() if name not in dump.rejected}
         server = replace(server, settings=accepted, checksums=True)
     parameters, dropped = carried_settings(server, nodes=len(choices.ports))
+    defaults = PLAIN_DEFAULTS | ({"log_lock_waits": "on"} if server.major >= _LOGS_LOCK_WAITS_SINCE else {})
+    parameters |= {name: value for name, value in defaults.items() if name not in parameters}
+    compose = ComposeSpec(image=dump.image if dump else choices.image or old.image)
     first, *more = choices.ports
     volume = dump.volume if dump else taken.volume
     nodes = (NodeSpec("db1", first, volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
@@ -90,8 +107,8 @@ def decide(
         database=database.name,
         owner=owner,
         parameters=parameters,
-        compose=ComposeSpec(image=dump.image if dump else choices.image or old.image, shm_size="256m"),
-        endpoint=_endpoint(old, server) if choices.in_place else ProxySpec(port=0, replica_port=0),
+        compose=surroundings.of_nodes(compose, old, server, taken),
+        endpoint=_endpoint(old, server, choices) if choices.in_place else ProxySpec(port=0, replica_port=0),
     )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
     accounts = {
@@ -99,16 +116,20 @@ def decide(
         for key, role in roles.items()
         if (role == "postgres" or server.role(role)) and not (role in known and _is_scram(server, role))
     }
+    environment = _haop_roles(server, owner) | {key: known[role] for key, role in roles.items() if role in known}
+    if choices.in_place and server.role("postgres"):  # the owner may change its password
+        environment[ADMIN_KEY] = secrets.token_urlsafe(24)
     return Adoption(
         container=old,
         taken=taken,
         spec=spec,
-        environment=_haop_roles(server, owner) | {key: known[role] for key, role in roles.items() if role in known},
+        environment=environment | surroundings.variables(old),
         accounts=tuple(accounts.values()),
         remarks=(
             *_access_remarks(server, spec, database, known),
-            *(_service_remarks if choices.in_place else _address_remarks)(old, server, spec),
-            *_container_remarks(old, spec, taken),
+            *(_service_remarks(old, spec) if choices.in_place else _address_remarks(old, server, spec)),
+            *surroundings.remarks(old, server, spec.compose, taken, choices.service),
+            *_container_remarks(old, spec),
             *(_dump_remarks(old, server, dump, taken) if dump else ()),
             *_data_remarks(server, spec, dropped),
         ),
@@ -125,10 +146,10 @@ def with_new_password(
 
 
 def _valid_in_env(known: Mapping[str, str]) -> dict[str, str]:
-    return {role: password for role, password in known.items() if _VALID_IN_ENV.fullmatch(password)}
+    return {role: password for role, password in known.items() if surroundings.VALID_IN_ENV.fullmatch(password)}
 
 
-def _endpoint(old: OldContainer, server: OldServer) -> ProxySpec:
+def _endpoint(old: OldContainer, server: OldServer, choices: Choices) -> ProxySpec:
     """An endpoint on the old port that admits the same remote addresses as the old server."""
     address, port = old.published.get(server.port, ("", 0))
     allow = []
@@ -143,6 +164,7 @@ def _endpoint(old: OldContainer, server: OldServer) -> ProxySpec:
         listen=address if is_own else LOOPBACK,
         allow=tuple(sorted(set(allow))),
         service=old.service,
+        stop_with_stack=choices.stop_with_stack,
     )
 
 
@@ -192,20 +214,19 @@ def _haop_roles(server: OldServer, owner: str) -> dict[str, str]:
 
 
 def with_env_values(text: str, values: Mapping[str, str]) -> str:
-    r"""The text of a `.env`, with new values for some keys.
+    r"""The text of a `.env`, with new values for some keys; those that it lacks are appended.
 
-    >>> print(with_env_values("A=1\nB=2\n", {"B": "it's"}), end="")
+    >>> print(with_env_values("A=1\nB=2\n", {"B": "it's", "C": "3"}), end="")
     A=1
     B='it\'s'
+    C=3
     """
-    lines = []
-    for line in text.splitlines(keepends=True):
-        key = line.partition("=")[0]
-        value = values.get(key, "")
+    assignments = {}
+    for key, value in values.items():
         escaped = value.replace("\\", "\\\\").replace("'", "\\'")
-        written = value if re.fullmatch(r"[A-Za-z0-9_-]+", value) else f"'{escaped}'"
-        lines.append(f"{key}={written}\n" if key in values else line)
-    return "".join(lines)
+        assignments[key] = f"{key}={value}\n" if re.fullmatch(r"[A-Za-z0-9_-]+", value) else f"{key}='{escaped}'\n"
+    lines = [assignments.pop(line.partition("=")[0], line) for line in text.splitlines(keepends=True)]
+    return "".join([*lines, *assignments.values()])
 
 
 def _access_remarks(
@@ -311,10 +332,9 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
     )
 
 
-def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+def _service_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
     """Remarks on the address and the Compose project in an in-place adoption."""
     assert spec.endpoint
-    others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
     return applicable(
         (
             old.is_public,
@@ -324,10 +344,22 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
             "if they do not need it, write 127.0.0.1: before the port in your Compose file",
         ),
         (
-            bool(others),
-            "exec-password",
-            f"in `docker compose exec {old.service}`, psql asks for the password of {', '.join(others)}",
+            spec.stops_with_stack,
+            "stops-with-stack",
+            f"the nodes stop and start with {old.service}: after docker compose stop or down, its volume can be copied",
             None,
+        ),
+        (
+            not spec.stops_with_stack,
+            "hot-copy",
+            "docker compose stop and down leave the nodes running: a copy of the volume is hot, and may be corrupt",
+            "run haop down before you copy it; or let the nodes stop with your stack: --stop-with-stack",
+        ),
+        (
+            True,
+            "data-stay",
+            "docker compose down --volumes deletes no data of the database, although it prints Removed",
+            "to start with an empty database: haop adopt --afresh",
         ),
         (
             True,
@@ -344,22 +376,8 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
     )
 
 
-def _container_remarks(old: OldContainer, spec: ClusterSpec, taken: AdoptedVolume) -> list[Remark]:
-    """Remarks on container settings that the nodes do not get."""
-    other_mounts = [m.at for m in old.mounts if m.source != taken.volume and not m.at.startswith(_UNUSED)]
+def _container_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
     return applicable(
-        (
-            bool(old.limits),
-            "limits",
-            f"it has {old.limits}; the nodes get other limits",
-            "set memory, cpus and shm_size under [compose] in haop.toml, then haop up --yes",
-        ),
-        (
-            bool(other_mounts),
-            "mounts",
-            f"the nodes do not get its other mounts: {', '.join(other_mounts)}",
-            "check whether archive_command or another setting needs them",
-        ),
         (
             spec.parameters.get("archive_mode", "off") != "off",
             "archiving",

@@ -6,17 +6,17 @@ After an adoption by dump the old volume has the data of that time only; the vol
 import re
 import shutil
 from contextlib import suppress
-from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from haop.adoption import container, dump, override
+from haop.adoption import application, dump, override, renamed
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Record
 from haop.backup.repository import local_time
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
+from haop.model.authentication import ADMIN
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
 from haop.postgres.roles import READER
@@ -25,8 +25,6 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.upgrade import databases
 from haop.upgrade import record as upgrades
-
-_NAMED_TABLES = 5
 
 
 def plan(cluster: Cluster) -> Record:
@@ -52,7 +50,7 @@ def plan(cluster: Cluster) -> Record:
         message = f"{running[0].name} was started after an interrupted haop adopt --undo, and may have newer data"
         raise Refused(message, hint="save what you need with pg_dump; then haop down, haop adopt --undo")
     if state.override:
-        override.require_in_place(state.override, root)
+        renamed.require_in_place(state.override, root)
     if not state.override:
         with connect_client() as docker:
             try:
@@ -89,13 +87,7 @@ def lost_writes(cluster: Cluster, state: Record) -> str | None:
     if not (state.dump and state.moved):
         return None
     since = f"every write since {local_time(datetime.fromisoformat(state.dump.since))}"
-    if state.released or not cluster.engine.observe().primary:
-        return since
-    if not (tables := databases.written_rows(cluster)):
-        return f"{since}; the primary has counted no changed rows"
-    named = ", ".join(f"{rows} in {table}" for table, rows in tables[:_NAMED_TABLES])
-    more = f", and others in {len(tables) - _NAMED_TABLES} tables" if len(tables) > _NAMED_TABLES else ""
-    return f"{since}; the primary has counted these changed rows: {named}{more}"
+    return f"{since}; {databases.written_rows(cluster, '' if state.released else state.dump.counters)}"
 
 
 def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | None = None) -> Path:
@@ -132,7 +124,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
             if not state.dump:
                 secrets = cluster.secrets
                 created = next((account.name for account in state.accounts if account.made), None)
-                own = (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER)
+                own = (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER, ADMIN)
                 docker.drop_roles(old, own, created)
             if state.override:
                 docker.remove_volume(f"{state.override.project.name}_haop-empty")
@@ -177,9 +169,8 @@ def _start(docker: OldContainerClient, state: Record) -> tuple[OldContainer, Old
         if state.dump:
             with suppress(HaopError):  # unless the endpoint has replaced it; Compose would not restore its policy
                 docker.start(state.id, state.restart)
-        files = [file for file in compose_override.project.files if Path(file).exists()]
         try:
-            container.start(replace(compose_override.project, files=files), compose_override.service)
+            application.start(compose_override.project, compose_override.service)
         except CommandFailed as error:
             raise HaopError(error.message, hint="remove the cause, then complete it: haop adopt --undo") from error
     else:

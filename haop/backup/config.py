@@ -8,6 +8,7 @@ from typing import ClassVar, Self
 
 from haop.errors import BadConfiguration
 from haop.model import authentication
+from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.config.sections import IMAGE
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import SpecError, Table
@@ -115,6 +116,7 @@ class Archive(Sidecar):
                 "HAOP_REPOSITORY": self.repository,
                 "HAOP_BINDIR": "",
                 "HAOP_SECRETS": _SECRETS,
+                **({"HAOP_ADMIN": ADMIN} if context.secrets.get(ADMIN_KEY) else {}),
                 "HAOP_REPLICATION_USER": users["REPLICATION"],
                 "HAOP_MONITOR_USER": users["MONITOR"],
                 "HAOP_HOSTS": " ".join(place.host for place in context.endpoints),

@@ -7,7 +7,6 @@ from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
 from haop.postgres.connection import Unanswered
-from haop.postgres.roles import READER
 
 # Findings that mean an outage for the application; all finding codes of this module.
 OUTAGE_CODES = frozenset({"application-refused", "application-read-only"})
@@ -19,10 +18,6 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if primary := status.primary:
         yield from _application_findings(cluster, primary.name)
         yield from _role_findings(cluster, primary.name)
-
-
-def _haop_roles(cluster: Cluster) -> tuple[str, ...]:
-    return "postgres", cluster.secrets.rewind_user, cluster.secrets.monitor_user, READER
 
 
 def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
@@ -49,7 +44,7 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
 def _role_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
     try:
         with cluster.connected(primary) as connection:
-            limited = roles.login_limits(connection, cluster.secrets.replication_user, _haop_roles(cluster))
+            limited = roles.login_limits(connection, cluster.secrets.replication_user, cluster.accounts.own_roles)
     except Unanswered:
         return  # the primary answered a moment ago: the next observation reports it
     for each in limited:

@@ -25,6 +25,10 @@ class Feature:
         """The placement, without what the feature cannot have on this machine. With `progress` it may take a while."""
         return placement
 
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
+        """Called first by `haop up`. True: it has changed `haop.toml` or `.env`, and is called again with them."""
+        return False
+
     def before_up(self, cluster: Cluster) -> None:
         """Raise `Refused` if the feature could not start. Changes nothing."""
 
@@ -44,6 +48,10 @@ class Feature:
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         """Findings for `haop status`."""
         return ()
+
+    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
+        """All findings of `haop status`, without those that the feature knows to be wrong."""
+        return findings
 
     def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterable[Finding]:
         """What the new primary will not have, for the plan of a switchover. Changes nothing, and refuses nothing."""

@@ -88,7 +88,7 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
         lines = (
             authentication.passfile_host_line("127.0.0.1", role, password)
             for role, password in passwords
-            if role in cluster.project.spec.roles
+            if role in cluster.project.spec.roles or role in cluster.accounts.held_passwords
         )
         return hand_over(argv, environment={**os.environ, PASSFILE_LINES: "\n".join(lines)})
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
@@ -98,7 +98,7 @@ def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[
     """Environment variables instead of arguments, so that the user's arguments after `--` override them."""
     endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
     public = cluster.project.spec.compatibility.psql_superuser
-    user = settings.SUPERUSER if superuser else cluster.project.spec.owner
+    user = cluster.secrets.admin_user if superuser else cluster.project.spec.owner
     return {
         "PGHOST": endpoint.host,
         "PGPORT": str(endpoint.port),
@@ -106,7 +106,7 @@ def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[
         "PGDATABASE": cluster.project.spec.database,
         "PGAPPNAME": "haop psql",
         "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
-        "PGOPTIONS": settings.options(settings.psql_settings(superuser=superuser, public=public)),
+        "PGOPTIONS": settings.options(settings.psql_settings(superuser=superuser, public=public, login=user)),
         **(
             authentication.verification_variables(str(ca))
             if ca
@@ -122,7 +122,7 @@ def _passfile(cluster: Cluster, *, superuser: bool) -> Iterator[str]:
     folder = next((path for path in candidates if path and os.access(path, os.W_OK | os.X_OK)), None)
     spec, secrets = cluster.project.spec, cluster.secrets
     accounts = cluster.accounts.known_passwords
-    accounts |= {settings.SUPERUSER: secrets.postgres_password} if superuser else {}
+    accounts |= {secrets.admin_user: secrets.admin_password} if superuser else {}
     with tempfile.NamedTemporaryFile("w", prefix="haop-", dir=folder, encoding="utf-8") as file:
         for endpoint in (cluster.runtime.endpoint(node.name) for node in spec.nodes):
             for user, password in accounts.items():

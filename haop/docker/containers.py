@@ -29,7 +29,7 @@ _EXIT_SECONDS = 5.0
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _FOLDER = "com.docker.compose.project.working_dir"
 IDENTITY = "io.haop.id"
-GUEST, _ADOPTED = "io.haop.guest", "io.haop.adopted"  # see templates/endpoint/
+GUEST, ADOPTED = "io.haop.guest", "io.haop.adopted"  # see templates/endpoint/
 # Docker's states of a container that is being removed, or could not be removed.
 _REMOVAL_STATES = {"removing", "dead"}
 _REMOVAL_SECONDS = 30.0
@@ -150,7 +150,7 @@ class Containers:
         label = f"{GUEST if is_guest else _PROJECT}={self.project}"
         listed = self.client.containers(all=True, filters={"label": [label, not_oneoff]})
         if is_guest:
-            own = [each for each in listed if each["Labels"].get(_ADOPTED) == each["Labels"].get(_PROJECT)]
+            own = [each for each in listed if each["Labels"].get(ADOPTED) == each["Labels"].get(_PROJECT)]
             listed = own[:1]  # the newest: Compose creates the next one before it removes the last
         else:
             self._remember_others(listed, service)
@@ -441,6 +441,10 @@ class Containers:
         """Whether all of these networks exist."""
         with translate_errors("list networks"):
             return set(names) <= {network["Name"] for network in self.client.networks(names=list(names))}
+
+    def network_id(self, name: str) -> str | None:
+        with translate_errors("list networks"):
+            return next((each["Id"] for each in self.client.networks(names=[name]) if each["Name"] == name), None)
 
     def subnets(self, name: str) -> list[str]:
         """The subnets of a network, in CIDR notation."""

@@ -4,18 +4,19 @@ import io
 import tarfile
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 from docker.errors import APIError, NotFound
 from docker.types import LogConfig
 
 from haop.docker.containers import IDENTITY, Containers
-from haop.docker.engine import chunks, translate_errors
+from haop.docker.engine import ExecResult, chunks, run_inside, translate_errors
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.config.hosts import SOCKET
 from haop.system.waiting import wait_until
 
 _START_SECONDS, _STOP_SECONDS, _LEFTOVER_SECONDS = 15.0, 60.0, 5.0
+_IDLE_SECONDS = 1800
 
 _SHM_BYTES = 2**28  # /dev/shm, for PostgreSQL
 
@@ -204,6 +205,45 @@ def _start_attached(containers: Containers, container_id: str) -> Iterator[tuple
         answer.raise_for_status()
         client.start(container_id)
         yield from chunks(answer)
+
+
+@contextmanager
+def idle(containers: Containers, image: str, purpose: str, network: str) -> Iterator[tuple[str, str]]:
+    """A container for `run_in`; yields its ID and its address. If haop is killed, it ends by itself."""
+    client, name = containers.client, f"{containers.project}-{purpose}"
+    remove(containers, name)
+    try:
+        with translate_errors(f"start a container on the network {network}"):
+            settings = client.create_host_config(network_mode=network, cap_drop=["ALL"], auto_remove=True)
+            container = client.create_container(
+                image, [str(_IDLE_SECONDS)], name=name, entrypoint=["sleep"], user="postgres", host_config=settings
+            )["Id"]
+            client.start(container)
+            (attached,) = client.inspect_container(container)["NetworkSettings"]["Networks"].values()
+        yield container, attached["IPAddress"]
+    finally:
+        remove(containers, name)
+
+
+def run_in(containers: Containers, container: str, argv: Sequence[str], variables: Mapping[str, str]) -> ExecResult:
+    """Run a program in any container; `docker inspect` does not show these variables."""
+    with translate_errors(f"run {argv[0]} in a container"):
+        return run_inside(containers.client, container, argv, variables=variables)
+
+
+def remove(containers: Containers, container: str) -> None:
+    """Remove a temporary container, unless it is missing."""
+    with translate_errors(f"remove {container}"), suppress(APIError):
+        containers.client.remove_container(container, force=True, v=True)
+
+
+def last_lines(containers: Containers, container: str) -> list[str]:
+    """The last errors in the log of any container, or else its last lines."""
+    with translate_errors(f"read the log of {container}"), suppress(APIError):
+        lines = containers.client.logs(container, tail=50).decode(errors="replace").splitlines()
+        chosen = [line for line in lines if "FATAL" in line and "database system is" not in line] or lines
+        return [*dict.fromkeys(line.rpartition(":  ")[2].removeprefix("haop: ") for line in chosen)][-2:]
+    return []
 
 
 def is_writable(containers: Containers, image: str, device: str, target: str) -> bool:

@@ -13,6 +13,7 @@ from collections.abc import Generator, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
+from functools import cache
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -23,6 +24,15 @@ _FOLDER = os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC
 _WRITE = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _CHUNK = 2**17
 _VOLUMES = "HAOP_VOLUMES"  # in the guard's container: the folder with the nodes' volumes, each under its name or path
+
+
+def _bind_mounts(prefix: str) -> list[str]:
+    """The kernel's lines on the mounts below a folder; each has the present path of its source."""
+    lines = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace").splitlines()
+    return [line for line in lines if f" {prefix}/" in line]
+
+
+_first_bind_mounts = cache(_bind_mounts)
 
 
 class DirectAccessError(Exception):
@@ -47,6 +57,10 @@ class HostVolume:
         source = mount.get("Source", "")
         if prefix := os.environ.get(_VOLUMES):
             source = f"{prefix}/{mount.get('Name') or source}"
+            if not mount.get("Name") and _bind_mounts(prefix) != _first_bind_mounts(prefix):
+                return (
+                    None  # a folder was deleted or renamed: the guard still has it, but the node's next start has not
+                )
         if not os.access(source, os.R_OK | os.W_OK | os.X_OK, effective_ids=True):
             return None
         return cls(source, PurePosixPath(mount["Destination"]), mount.get("Name", ""))

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 
+from haop.docker.containers import ADOPTED, GUEST
 from haop.docker.engine import connect, translate_errors
 from haop.docker.exits import close_when
 from haop.model.service import Request
@@ -29,3 +30,20 @@ def stop_requests(project: str, names: Sequence[str], until: threading.Event) ->
                 yield name, Request.STOP
             elif action == "create" and _REPLACES in attributes:
                 yield name, Request.REPLACE
+
+
+def guest_requests(cluster: str, until: threading.Event) -> Iterator[Request]:
+    """The same for the endpoint in an application's project. The first is a start: one may have been missed."""
+    filters = {"label": [f"{GUEST}={cluster}", "com.docker.compose.oneoff=False"], "event": ["kill", "start"]}
+    with closing(connect()) as client, translate_errors("read Docker's events"):
+        stream = client.events(decode=True, filters=filters)
+        threading.Thread(target=close_when, args=(stream, until), daemon=True).start()
+        yield Request.START
+        for event in stream:
+            attributes = event["Actor"]["Attributes"]
+            if attributes.get(ADOPTED) != attributes.get(_PROJECT):  # another project of the same files
+                continue
+            if event["Action"] == "start":
+                yield Request.START
+            elif attributes.get("signal") == str(int(signal.SIGINT)):
+                yield Request.STOP

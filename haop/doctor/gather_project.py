@@ -57,6 +57,7 @@ def passwords(secrets: Secrets) -> tuple[str, ...]:
     candidates = (
         secrets.postgres_password,
         secrets.database_password,
+        *({secrets.admin_password} - {secrets.postgres_password}),
         secrets.replication_password,
         secrets.rewind_password,
         secrets.monitor_password,

@@ -71,7 +71,8 @@ class PrimaryEndpoint(Sidecar):
         )
         secrets = {"nodes": "".join(nodes), "password": f"{context.secrets['MONITOR_PASSWORD']}\n"}
         secrets |= {"ca.crt": context.authority} if context.authority else {}
-        secrets |= {"passfile": _passfile(context)} if self.guest_of else {}
+        if self.guest_of:
+            secrets |= {"passfile": _passfile(context), "stop_with_stack": "yes\n" * self.settings.stop_with_stack}
         dockerfile = shipped("compose") / "endpoint" / "Dockerfile"
         bind_addresses = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
         return Service(
@@ -156,8 +157,10 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
 
 
 def _passfile(context: SidecarContext) -> str:
-    """A password file for psql, which needed no password in the adopted container."""
-    accounts = {"postgres": context.secrets["POSTGRES_PASSWORD"], context.owner: context.secrets["DATABASE_PASSWORD"]}
+    """A password file for psql, which needed none in the adopted container. client.sh expects haop's role first."""
+    user, password = authentication.admin_of(context.secrets)
+    accounts = {user: password, "postgres": context.secrets["POSTGRES_PASSWORD"]}
+    accounts |= {context.owner: context.secrets["DATABASE_PASSWORD"]}
     lines = (
         authentication.passfile_host_line(host, user, password)
         for host in ("localhost", LOOPBACK)

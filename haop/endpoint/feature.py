@@ -61,6 +61,12 @@ class EndpointFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         return findings.findings(cluster, status)
 
+    def stop(self, cluster: Cluster) -> bool:
+        """An adopted service must not wait for the guard: the command stops the nodes."""
+        if cluster.project.spec.guests:
+            _run_command(cluster, PrimaryEndpoint.name, "stopped", "haop stops the cluster")
+        return False
+
     def forget_timelines(self, cluster: Cluster) -> None:
         _accept_older_timeline(cluster)
 

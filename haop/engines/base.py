@@ -284,6 +284,9 @@ class GuardOperations(Protocol):
             OSError: the disk is full.
         """
 
+    def highest_timeline(self) -> int:
+        """The highest timeline that any node has begun."""
+
     def adopt_configuration(self) -> None:
         """Set the passwords, and reload the settings, that `docker compose up` has applied."""
 

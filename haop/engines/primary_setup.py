@@ -8,6 +8,7 @@ from itertools import product
 from haop.engines.nodes import Nodes
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import StartupResponse
+from haop.model.settings import SUPERUSER
 from haop.model.status import FULL, Unreachable, no_primary_error
 from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, Login, connected
@@ -40,12 +41,12 @@ def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
 
 
 def set_passwords(nodes: Nodes, connection: BoundedConnection) -> None:
-    """Set changed passwords of `.env`, except the superuser's."""
+    """Set changed passwords of `.env`, except the superuser's; that of an adopted application is its feature's."""
     secrets = nodes.secrets
     changed = roles.ensure_passwords(
         connection,
         {
-            nodes.spec.owner: secrets.database_password,
+            **({} if nodes.spec.guests else {nodes.spec.owner: secrets.database_password}),
             secrets.replication_user: secrets.replication_password,
             secrets.rewind_user: secrets.rewind_password,
             secrets.monitor_user: secrets.monitor_password,
@@ -90,7 +91,7 @@ def restore_access(nodes: Nodes) -> bool:
     haop logs in with a previous password; on Compose else with a certificate. Standbys get the password by
     replication; to connect, they may need the other passwords first.
     """
-    wanted, admin = nodes.secrets.postgres_password, nodes.accounts.admin
+    wanted, admin = nodes.secrets.admin_password, nodes.accounts.admin
     known = [password for password in _known_passwords(nodes.project) if password != wanted]
     if not (known or nodes.spec.deployment.has_service_network):
         return False
@@ -105,13 +106,13 @@ def restore_access(nodes: Nodes) -> bool:
 
 def _set_password(nodes: Nodes, node: Unreachable, login: Login, known: Sequence[str] = ()) -> bool:
     """False if the node rejects the login, or is a standby."""
-    wanted = nodes.secrets.postgres_password
+    wanted = nodes.secrets.admin_password
     with suppress(ConnectionFailed), connected(node.endpoint, login) as connection:
         if not replication.in_recovery(connection):
             _remember(nodes.project, wanted, *known)  # if haop is killed here, one of them is valid
             connection.execute("SET synchronous_commit = local")  # the standbys may be locked out, too
-            roles.ensure_passwords(connection, {login.user: wanted})
-            record(nodes.project, "change passwords", login.user)
+            roles.ensure_superuser(connection, nodes.secrets.admin_user, wanted)
+            record(nodes.project, "change passwords", nodes.secrets.admin_user)
             return True
     return False
 
@@ -120,7 +121,7 @@ def _reset_password(nodes: Nodes, refusing: Sequence[Unreachable]) -> bool:
     """Whoever may change the nodes' files, and has the key of their authority, needs no password."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
-    admin, tls = nodes.accounts.admin, nodes.project.tls
+    admin, tls = replace(nodes.accounts.admin, user=SUPERUSER), nodes.project.tls  # older data may lack haop's own
     if not (nodes.spec.deployment.has_service_network and (tls / "ca.key").exists()):
         return False
     login = replace(admin, database="template1", certificate=tls / f"{admin.user}.crt")
@@ -148,7 +149,7 @@ def previous_password(nodes: Nodes, node: Unreachable) -> str | None:
 
 def remember(project: Project, secrets: Secrets) -> None:
     """Record that the servers accept the superuser password of `.env`: the next password change logs in with it."""
-    _remember(project, secrets.postgres_password)
+    _remember(project, secrets.admin_password)
 
 
 def _known_passwords(project: Project) -> tuple[str, ...]:

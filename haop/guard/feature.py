@@ -6,7 +6,7 @@ from dataclasses import replace
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import HaopError
-from haop.guard import boot, cron, own_container, process, service
+from haop.guard import application_stack, boot, cron, own_container, process, service
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
 from haop.project import guard_hold
@@ -34,6 +34,7 @@ class GuardFeature(Feature):
         project = cluster.project
         if guard_hold.down_since(project):
             guard_hold.resume(project)
+        application_stack.forget(project)
         cron.verify(project)
         if cluster.deployment.has_service_network:
             service.remove_unwanted(cluster)

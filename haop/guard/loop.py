@@ -13,7 +13,7 @@ from functools import partial
 from haop.cluster import Cluster, trends
 from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError
-from haop.guard import own_container, process
+from haop.guard import application_stack, own_container, process
 from haop.guard.actions import Actions
 from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of
 from haop.guard.observations import (
@@ -96,6 +96,9 @@ class Guard:
         self._probes.start()
         if self._stops:
             run_supervised("stop requests", partial(self._stops.watch, until, self._probes.wake), until, self._problems)
+        if application_stack.is_followed(self._cluster.project):
+            follow = partial(application_stack.follow, self._cluster, until)
+            run_supervised("application's stack", follow, until, self._problems)
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)

@@ -18,6 +18,8 @@ REQUIRE_AUTH_SINCE = 16  # the first libpq with require_auth
 
 POOLER = "haop_pooler"  # PgBouncer's role: may only look up the verifiers of ordinary roles
 EXPORTER = "haop_exporter"  # postgres_exporter's role: may read statistics
+# Where postgres is a role of the application, `.env` has that key, and haop logs in as this superuser.
+ADMIN, ADMIN_KEY = "haop_admin", "HAOP_ADMIN_PASSWORD"
 
 _PROTOCOL = 3 << 16
 _STARTING = "57P03"  # cannot_connect_now: starting up, shutting down, or in recovery
@@ -72,6 +74,11 @@ def passfile_host_line(host: str, user: str, password: str) -> str:
 
 def _escaped(word: str) -> str:
     return word.replace("\\", "\\\\").replace(":", "\\:")
+
+
+def admin_of(env: Mapping[str, str]) -> tuple[str, str]:
+    """The name and the password of the superuser that haop logs in as, from the keys of `.env`."""
+    return (ADMIN, env[ADMIN_KEY]) if env.get(ADMIN_KEY) else ("postgres", env["POSTGRES_PASSWORD"])
 
 
 def derived_password(superuser: str, role: str) -> str:

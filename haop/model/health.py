@@ -8,7 +8,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.server import Role, Server, version
 from haop.model.service import Problem, ServiceState, State
 from haop.model.settings import ARCHIVE, quorum
-from haop.model.status import FULL, ClusterStatus, Reachable, Unreachable, refusal, remedy
+from haop.model.status import FULL, ClusterStatus, Reachable, Unreachable, put_back_error, refusal, remedy
 from haop.model.text import size
 
 # A standby that is further behind is reported: one WAL segment, or half a minute.
@@ -70,7 +70,10 @@ def _primaries(status: ClusterStatus) -> Iterator[Finding]:
     primaries = status.primaries[::-1]
     if status.refusing_primary:
         return  # reported by its own finding
-    if not primaries and status.standbys:
+    if not primaries and (put_back := [node.name for node in status.nodes if node.service.put_back]):
+        hint = put_back_error(put_back[0]).hint
+        yield Finding(code="no-primary", severity=Severity.ERROR, message="no node accepts writes", hint=hint)
+    elif not primaries and status.standbys:
         yield Finding(
             code="no-primary",
             severity=Severity.ERROR,
@@ -243,6 +246,11 @@ def _node(status: ClusterStatus, spec: NodeSpec) -> Iterator[Finding]:
     match node := status.node(spec.name):
         case _ if node.service.intruder:
             return  # reported as fence-broken
+        case _ if node.service.put_back:
+            error = put_back_error(node.name)
+            yield Finding(
+                code="files-put-back", severity=Severity.ERROR, node=node.name, message=error.message, hint=error.hint
+            )
         case Unreachable():
             yield _unreachable(node)
         case Reachable() if node.server.role is Role.STANDBY and status.primary:
@@ -342,7 +350,7 @@ def _standby(status: ClusterStatus, node: Reachable, spec: NodeSpec) -> Iterator
 
 
 def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
-    if not status.primary or status.primary.name == node.name:
+    if not status.primary or status.primary.name == node.name or status.node(node.name).service.put_back:
         return
     slot = status.slot(node.slot)
     needs_rebuild = status.node(node.name).service.needs_rebuild or status.lacks_wal(node.name)

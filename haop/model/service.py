@@ -129,6 +129,7 @@ class ServiceState:
     files_missing: bool = False  # its files in that folder are gone: it cannot be restarted
     intruder: str | None = None  # the process or container that runs on its fenced data
     needs_rebuild: bool = False  # it is fenced, and only a new clone can make it a standby
+    put_back: bool = False  # it is fenced, because its owner has put other files into its adopted volume
     problem: Problem | None = None  # `remark` has the details
 
 

@@ -135,14 +135,15 @@ def superuser_settings(major: int) -> Mapping[str, str]:
     return {**session_settings(major), **_SUPERUSER, **triggers}
 
 
-def psql_settings(*, superuser: bool, public: bool) -> Mapping[str, str]:
+def psql_settings(*, superuser: bool, public: bool, login: str = SUPERUSER) -> Mapping[str, str]:
     """The settings of `haop psql`. The superuser must name the schema of other roles' objects, except `public` if set.
 
     pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table. An application
     whose own role is a superuser is not another role.
     """
     search_path = "public" if public else ""
-    return {"search_path": search_path, "role": "none", "local_preload_libraries": ""} if superuser else {}
+    role = "none" if login == SUPERUSER else SUPERUSER
+    return {"search_path": search_path, "role": role, "local_preload_libraries": ""} if superuser else {}
 
 
 def options(settings: Mapping[str, str]) -> str:

@@ -6,7 +6,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import TypeAlias
 
-from haop.errors import Degraded, HaopError, NoPrimary
+from haop.errors import Degraded, HaopError, NoPrimary, Refused
 from haop.model.history import History, order
 from haop.model.lsn import Lsn
 from haop.model.server import Fork, Role, Sender, Server, Slot
@@ -265,3 +265,11 @@ def no_primary_error(status: ClusterStatus, message: str, hint: str) -> HaopErro
     if refusing := status.refusing_primary:
         return Degraded(refusal(refusing), hint=remedy(refusing))
     return NoPrimary(message, hint=hint)
+
+
+def put_back_error(node: str) -> Refused:
+    """Neither the files that an owner has put into a node's volume nor the cluster's data are overruled."""
+    return Refused(
+        f"other files were put into the volume of {node}; they and the data of the other nodes are kept",
+        hint="go on from these files: haop adopt --use-files; or delete them: haop adopt --discard-files",
+    )

@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
 from haop.guard.config import image, time_scale
-from haop.model.authentication import EXPORTER, derived_password
+from haop.model.authentication import EXPORTER, admin_of, derived_password
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec
@@ -83,7 +83,7 @@ class Notify(Sidecar):
     def _private_files(self, context: SidecarContext) -> dict[str, str]:
         files = {"addresses": context.secrets.get(NOTIFY_URLS, "")}
         if self.exporter:
-            password = derived_password(context.secrets["POSTGRES_PASSWORD"], EXPORTER)
+            password = derived_password(admin_of(context.secrets)[1], EXPORTER)
             files |= {"exporter": password, "ca.crt": context.authority}
         if not context.own_network:  # there is no guard: the container observes the cluster itself
             files |= {name: (context.tls / name).read_text(encoding="utf-8") for name in CLIENT_FILES}

@@ -43,7 +43,7 @@ class MonitoringFeature(Feature):
                     link.execute("SET synchronous_commit = local")
                     link.execute(query("monitoring/exporter" if wanted else "monitoring/exporter_gone"))
                     if wanted:
-                        password = derived_password(cluster.secrets.postgres_password, EXPORTER)
+                        password = derived_password(cluster.secrets.admin_password, EXPORTER)
                         roles.ensure_passwords(link, {EXPORTER: password})
 
     def after_deletion(self, cluster: Cluster) -> None:

@@ -1,6 +1,6 @@
 """`haop down`: stop cleanly, applications first, then the primary, the standbys last."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import features, stop_features
@@ -30,14 +30,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
             _check_adopted(cluster)
     else:
         external_files.require_own_data(spec, cluster.engine.observe(), nodes)
-    sidecars = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard][::-1]
-    running = {name for name in (*sidecars, *nodes) if runtime.state(name).state in {State.RUNNING, State.PAUSED}}
-    on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}
-    by_role = sorted(on_disk, key=lambda name: on_disk[name] is not Role.PRIMARY)
-    if not cluster.deployment.has_guard and (primary := cluster.engine.observe().primary):
-        # The engine prevents the promotion only of nodes in haop.toml, so orphans stop before the primary.
-        by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
-    order = [*(name for name in sidecars if name in running), *by_role]
+    order = stop_order(cluster, nodes, orphans)
     pause = guard_hold.paused(cluster.project)
     if (stop_features(cluster) or order) and not (pause and pause.why == guard_hold.REPLACING):
         guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot
@@ -60,6 +53,19 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
         if volumes:
             _forget_data(cluster)
     return tuple(order)
+
+
+def stop_order(cluster: Cluster, nodes: Sequence[str], orphans: Sequence[str] = ()) -> list[str]:
+    """The running services but the guard, in the order in which they stop."""
+    spec, runtime = cluster.project.spec, cluster.runtime
+    sidecars = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard][::-1]
+    running = {name for name in (*sidecars, *nodes) if runtime.state(name).state in {State.RUNNING, State.PAUSED}}
+    on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}
+    by_role = sorted(on_disk, key=lambda name: on_disk[name] is not Role.PRIMARY)
+    if not cluster.deployment.has_guard and (primary := cluster.engine.observe().primary):
+        # The engine prevents the promotion only of nodes in haop.toml, so orphans stop before the primary.
+        by_role.sort(key=lambda name: (name not in orphans, name != primary.name))
+    return [*(name for name in sidecars if name in running), *by_role]
 
 
 def _forget_data(cluster: Cluster) -> None:

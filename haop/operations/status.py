@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TypeAlias
@@ -101,6 +102,9 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         hooks = features() if whole else []
         more = _findings({f"the {each.name} feature": partial(each.findings, cluster, status) for each in hooks})
         findings += (*answers.result(), *more)
+    for each in hooks:
+        with suppress(HaopError, OSError):
+            findings = tuple(each.revise(cluster, status, findings))
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))

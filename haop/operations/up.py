@@ -57,6 +57,9 @@ def up(
     """
     if declarations:
         declared.check(cluster)
+    for feature in features():
+        while feature.follow_changes(cluster, progress):
+            cluster = Cluster.of(load(cluster.project.root))
     attempt = partial(
         _up, progress=progress, consent=consent, prune=prune, accept_loss=accept_loss, declarations=declarations
     )

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model.authentication import POOLER, derived_password
+from haop.model.authentication import POOLER, admin_of, derived_password
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
@@ -63,7 +63,7 @@ class Pooler(Sidecar):
 
     def service(self, context: SidecarContext) -> Service:
         """The service's role may only look up the verifiers of other roles."""
-        password = derived_password(context.secrets["POSTGRES_PASSWORD"], POOLER)
+        password = derived_password(admin_of(context.secrets)[1], POOLER)
         size = self.size or pool_size(context.max_connections, len(poolers(context.sidecars)))
         secrets = {"password": f"{password}\n", "size": f"{size}\n", "databases": "\n".join((*context.databases, ""))}
         if context.authority:

@@ -44,7 +44,7 @@ class PoolerFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Create the pooler's role and function on the primary, and wait until the pooler leads there."""
         if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):
-            password = derived_password(cluster.secrets.postgres_password, POOLER)
+            password = derived_password(cluster.secrets.admin_password, POOLER)
             _prepare_server(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
             with suppress(DeadlineExceeded):  # then `haop status` says why
                 wait_until(

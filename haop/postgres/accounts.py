@@ -1,6 +1,8 @@
 """The roles that haop logs in as, in every cluster."""
 
+import json
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 
 from haop.errors import BadConfiguration, Refused
@@ -9,6 +11,7 @@ from haop.model.config.table import nearest
 from haop.postgres.connection import Login, Sessions
 from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, Project, Secrets, require_usable
+from haop.project.records import HELD_PASSWORDS
 
 
 class Accounts:
@@ -19,14 +22,15 @@ class Accounts:
         self._secrets = secrets
         self._env = project.root / ENV
         self._authority = project.tls / "ca.crt"
+        self._project = project
         self.sessions = Sessions()  # the superuser's
 
     @property
     def admin(self) -> Login:
         """The superuser that is reserved for haop."""
         return Login(
-            user="postgres",
-            password=self._secrets.postgres_password,
+            user=self._secrets.admin_user,
+            password=self._secrets.admin_password,
             ca=self._authority if self._authority.exists() else None,
             session=session.superuser_settings(self._spec.postgres),
         )
@@ -40,14 +44,14 @@ class Accounts:
     @property
     def own_roles(self) -> tuple[str, ...]:
         """The roles that only haop connects as, without the replication role."""
-        return "postgres", self._secrets.rewind_user, self._secrets.monitor_user, READER
+        return self._secrets.admin_user, self._secrets.rewind_user, self._secrets.monitor_user, READER
 
     @property
     def application(self) -> Login:
         """The owner of the application's database, as the application connects."""
         return Login(
             user=self._spec.owner,
-            password=self._secrets.database_password,
+            password=self.held_passwords.get(self._spec.owner, self._secrets.database_password),
             database=self._spec.database,
             ca=self.admin.ca,
         )
@@ -88,4 +92,12 @@ class Accounts:
     def known_passwords(self) -> dict[str, str]:
         """The passwords of the owner and of the further roles, as far as `.env` has them."""
         values, roles = self._secrets.values, (self._spec.owner, *self._spec.roles)
-        return {role: password for role in roles if (password := values.get(self._spec.password_key(role)))}
+        known = {role: password for role in roles if (password := values.get(self._spec.password_key(role)))}
+        return known | self.held_passwords
+
+    @property
+    def held_passwords(self) -> dict[str, str]:
+        """The passwords that an adopted application has in its own variables, where they differ from `.env`."""
+        with suppress(OSError, ValueError):
+            return dict(json.loads((self._project.records / HELD_PASSWORDS).read_bytes())) if self._spec.guests else {}
+        return {}

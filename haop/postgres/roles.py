@@ -68,9 +68,7 @@ def ensure_reader(connection: BoundedConnection, password: str) -> None:
 
 def differing_passwords(connection: BoundedConnection, passwords: Mapping[str, str]) -> tuple[str, ...]:
     """Those of these roles that exist, and have no SCRAM verifier of their password."""
-    found = connection.execute(
-        "SELECT rolname, coalesce(rolpassword, '') FROM pg_authid WHERE rolname = ANY(%s)", [list(passwords)]
-    ).fetchall()
+    found = verifiers(connection, passwords).items()
     return tuple(name for name, stored in found if not _is_current(stored, name, passwords[name]))
 
 
@@ -84,6 +82,19 @@ def ensure_passwords(connection: BoundedConnection, passwords: Mapping[str, str]
         stored = sql.Literal(verifier(passwords[name]))
         connection.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(name), stored))
     return changed
+
+
+def ensure_superuser(connection: BoundedConnection, name: str, password: str) -> None:
+    """Create a superuser if it is missing, and set its password."""
+    if not connection.execute("SELECT FROM pg_roles WHERE rolname = %s", [name]).rowcount:
+        connection.execute(sql.SQL("CREATE ROLE {} LOGIN SUPERUSER").format(sql.Identifier(name)))
+    ensure_passwords(connection, {name: password})
+
+
+def verifiers(connection: BoundedConnection, roles: Collection[str]) -> dict[str, str]:
+    """The stored password of each of these roles that exists; "" if it has none."""
+    statement = "SELECT rolname::text, coalesce(rolpassword, '') FROM pg_authid WHERE rolname = ANY(%s)"
+    return dict(connection.execute(statement, [list(roles)]).fetchall())
 
 
 def _disable_logging(connection: BoundedConnection) -> None:

@@ -20,7 +20,7 @@ from typing import Any, Self
 
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
-from haop.model.authentication import derived_password
+from haop.model.authentication import ADMIN, ADMIN_KEY, derived_password
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import ClusterSpec
@@ -59,9 +59,18 @@ class Secrets:
     cluster_id: str = ""  # not secret, but stored here so that a copy of the project keeps it
 
     @property
+    def admin_user(self) -> str:
+        """The superuser that haop logs in as."""
+        return ADMIN if self.values.get(ADMIN_KEY) else "postgres"
+
+    @property
+    def admin_password(self) -> str:
+        return self.values.get(ADMIN_KEY) or self.postgres_password
+
+    @property
     def reader_password(self) -> str:
         """The password of haop_reader, which only haop uses. Derived from the superuser's, so it is not stored."""
-        return derived_password(self.postgres_password, "haop_reader")
+        return derived_password(self.admin_password, "haop_reader")
 
     @classmethod
     def from_environment(
@@ -91,6 +100,7 @@ class Secrets:
                 hint += remedy if key in keys else ""
                 raise BadConfiguration(f"{source}: {key} is missing or empty", hint=hint)
             require_usable(source, key, str(values[key]))
+        require_usable(source, ADMIN_KEY, values.get(ADMIN_KEY) or "")
         complete = {key: value or "" for key, value in values.items()}
         return cls(**{key.lower(): complete[key] for key in keys}, values=complete)
 

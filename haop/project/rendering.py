@@ -44,7 +44,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
     sidecar_files = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
-    names = ["node.sh", "pg_hba.conf", "postgresql.conf", *sidecar_files]
+    names = ["node.sh", "pg_hba.conf", "postgresql.conf", *sidecar_files, *(["adopted.sh"] if spec.adopted else [])]
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
     strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
     version = VERSIONS[spec.postgres]
@@ -70,6 +70,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "linux": spec.deployment.in_containers or sys.platform == "linux",
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,
+        "data": layout(spec.postgres, adopted=True).data,
         "adopted": list(spec.adopted),
         "session": settings.options(settings.session_settings(spec.postgres)),
         "log_bytes": spec.local.log_bytes,
@@ -116,7 +117,7 @@ def compose(
         "patroni": False,
     }
     names = ["compose.yaml", "apply.sh", "health.sh", "init_scripts.sh", "new_cluster.sh"]
-    names += ["endpoint/service.yaml"] if spec.guests else []
+    names += ["endpoint/service.yaml", "endpoint/client.sh"] if spec.guests else []
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
     files = _rendered(names, values)
@@ -201,6 +202,7 @@ def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]
         sync_strict=spec.sync_strict,
         bindir=spec.local.bindir,
         image=spec.compose.image,
+        compose=spec.compose,
         sidecars=spec.sidecars,
         kinds=[kind.name for kind in sidecar_kinds()],
     )

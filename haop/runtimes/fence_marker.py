@@ -9,6 +9,7 @@ or the primary again.
 from collections.abc import Callable
 
 from haop.errors import HaopError
+from haop.model.status import put_back_error
 
 FENCED, REJOIN, REINSTATE, REWINDING, REBUILD = "fenced", "rejoin", "reinstate", "rewinding", "rebuild"
 # Fenced, and only a rebuild can make the node a standby. "stranded" is written by the node script, which has kept the
@@ -16,9 +17,10 @@ FENCED, REJOIN, REINSTATE, REWINDING, REBUILD = "fenced", "rejoin", "reinstate",
 STRANDED, DAMAGED = "stranded", "damaged"
 # Restored data are next to the node's data directory; the node will start on them as the primary.
 RESTORED = "restored"
+PUT_BACK = "put-back"  # the owner has put other files into an adopted volume; only the owner's decision ends it
 UNKNOWN = "unknown"  # any other text: the node cannot be the primary, but nothing else follows
 MAX_BYTES = 1024
-_WORDS = {FENCED, REJOIN, REINSTATE, REWINDING, REBUILD, STRANDED, DAMAGED, RESTORED, UNKNOWN}
+_WORDS = {FENCED, REJOIN, REINSTATE, REWINDING, REBUILD, STRANDED, DAMAGED, RESTORED, PUT_BACK, UNKNOWN}
 
 CONF = "postgresql.auto.conf"
 NOTE = "FENCED.txt"
@@ -83,7 +85,7 @@ def fenced(marker: str, *, damaged: bool = False) -> str:
     >>> fenced(""), fenced("fenced", damaged=True), fenced("rewinding"), fenced("rebuild rewinding")
     ('fenced', 'damaged', 'rewinding', 'rebuild rewinding')
     """
-    if needs_rebuild(marker) or is_rebuild(marker):
+    if needs_rebuild(marker) or is_rebuild(marker) or marker == PUT_BACK:
         return marker
     return DAMAGED if damaged else FENCED
 
@@ -97,6 +99,8 @@ def readmitted(name: str, marker: str, *, rebuild: bool = False) -> str:
     Raises:
         HaopError: only a rebuild can make it a standby.
     """
+    if marker == PUT_BACK:
+        raise put_back_error(name)
     if is_rebuild(marker):
         return marker
     if rebuild:
@@ -124,6 +128,8 @@ def reinstated(name: str, marker: str) -> str:
 
 
 def _require_usable(name: str, marker: str) -> None:
+    if marker == PUT_BACK:
+        raise put_back_error(name)
     if marker == REWINDING:
         raise HaopError(
             f"{name} cannot start: an interrupted pg_rewind left its data unusable",

@@ -15,7 +15,7 @@ from haop.project import CONFIG, Project, config_file, with_document
 from haop.system import state_file
 from haop.upgrade.record import Programs
 
-_OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+[\d.]*)?")
+_OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+[\d.]*)?(@.+)?")
 
 
 def current(spec: ClusterSpec) -> Programs:

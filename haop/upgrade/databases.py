@@ -11,6 +11,8 @@ from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, NoPrimary
 from haop.postgres.connection import BoundedConnection, connected, query, reason
 
+_NAMED_TABLES = 5
+_UNKNOWN_ROWS = "the number of changed rows is unknown"
 _LONG_SECONDS = 24 * 3600.0  # a statement that takes as long as the data are large
 _UNLOGGED = "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"
 _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-provider=builtin", "--builtin-locale")}
@@ -177,11 +179,26 @@ def update_extensions(cluster: Cluster, *, agreed: bool) -> list[str]:
     return warnings
 
 
-def written_rows(cluster: Cluster) -> list[tuple[str, int]]:
-    """The tables that the primary has written to since its statistics began, with the most rows first."""
-    found = [
-        (f"{table} of {name}", rows)
-        for name, link in each_database(cluster)
-        for table, rows in link.execute(query("upgrade/written"))
-    ]
-    return sorted(found, key=lambda pair: -pair[1])
+def counters(cluster: Cluster) -> str:
+    """Identifies the primary's counters of rows: a promotion, a crash and pg_stat_reset() each begin new ones."""
+    with primary(cluster) as link:
+        return str(link.execute(query("upgrade/counters")).fetchall()[0][0])
+
+
+def written_rows(cluster: Cluster, since: str) -> str:
+    """A clause that names the tables with the most changed rows since `counters` returned that text."""
+    try:
+        if counters(cluster) != since:
+            return _UNKNOWN_ROWS
+        found = [
+            (rows, f"{rows} in {table} of {name}")
+            for name, link in each_database(cluster)
+            for table, rows in link.execute(query("upgrade/written"))
+        ]
+    except (NoPrimary, ConnectionFailed):
+        return _UNKNOWN_ROWS
+    if not found:
+        return "the primary has counted no changed rows"
+    named = ", ".join(text for _, text in sorted(found, key=lambda pair: -pair[0])[:_NAMED_TABLES])
+    more = f", and others in {len(found) - _NAMED_TABLES} tables" if len(found) > _NAMED_TABLES else ""
+    return f"the primary has counted these changed rows: {named}{more}"

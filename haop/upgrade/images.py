@@ -1,6 +1,7 @@
 """Pulls the nodes' image without moving its tag: any container that is recreated would take the new image unasked."""
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from haop.errors import CommandFailed, Refused
@@ -27,16 +28,53 @@ def newest(containers: "Containers", name: str, progress: Progress, *, may_pull:
     Raises:
         Refused: the image is not on this machine, and cannot be pulled.
     """
-    from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.docker.registry import published_digest  # noqa: PLC0415 - imports Docker's library, which is slow
 
     before = containers.image_id(name)
     if before and (not may_pull or "sha256:" in name):
         return Image(name, before)
-    if before and containers.digest(before) == before:  # a registry may have a stranger's image of that name
-        return Image(name, before, remark=f"the image {name} came from no registry, so it was not pulled")
+    # A registry may have a stranger's image of that name.
+    if before and not published_digest(containers.client, name, before):
+        return Image(name, before, remark=f"the image {name} was not found in a registry, so it was not pulled")
+    return _pulled(containers, name, progress)
+
+
+def successor(containers: "Containers", pinned: str, progress: Progress) -> Image:
+    """For a name with a digest: the image that its tag has in the registry, named with both."""
+    from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.docker.registry import published_digest, tag_of  # noqa: PLC0415 - the same
+
+    own = newest(containers, pinned, progress, may_pull=False)
+    if not (tag := tag_of(pinned)):
+        remark = f"the image {pinned} has no tag, so haop cannot look for a newer one; name it: haop upgrade --image"
+        return replace(own, remark=remark)
+    digests = []
+
+    def pin(image: str) -> None:
+        """While it has the tag: with the containerd store an image without a name cannot be found by its digest."""
+        if digest := published_digest(containers.client, tag, image):
+            pull(f"{tag}@{digest}", None, lambda _: None)
+            digests.append(digest)
+
+    try:
+        found = _pulled(containers, tag, progress, pin)
+    except Refused as error:
+        return replace(own, remark=error.message, failure=error)
+    if found.failure or found.id == own.id or not digests:
+        return replace(own, remark=found.remark, failure=found.failure)
+    return Image(f"{tag}@{digests[0]}", found.id)
+
+
+def _pulled(
+    containers: "Containers", name: str, progress: Progress, then: Callable[[str], None] = lambda _: None
+) -> Image:
+    from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
+
+    before = containers.image_id(name)
     try:
         with progress.step(f"pull {name}") as report:
             pull(name, None, report)
+            then(name)
     except CommandFailed as error:
         reason, hint = error.message.partition(": ")[2], f"try it: docker pull {name}"
         failure = Refused(f"cannot pull the image {name}: {reason}", hint=hint)

@@ -15,7 +15,7 @@ from haop.backup.repository import local_time
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import features, planned_stop, stop_features
 from haop.engines.base import Upgradable
-from haop.errors import ConnectionFailed, HaopError, NoPrimary, Refused
+from haop.errors import HaopError, Refused
 from haop.model.server import Role
 from haop.model.service import State
 from haop.operations import render, status, up
@@ -33,7 +33,6 @@ from haop.upgrade.rehearsal import whole_primary
 _START_SECONDS = 300.0
 _REPLAYED = """SELECT coalesce(bool_or(replay_lsn >= %s::pg_lsn), false), count(*)
     FROM pg_stat_replication WHERE application_name = %s"""
-_NAMED_TABLES = 5
 
 
 @dataclass(slots=True)
@@ -192,7 +191,7 @@ def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
         with progress.step("make rough statistics") as say:
             databases.analyse(new, say, rough=True)
         backups.switch_history(new, progress)
-        begun = record.write(new.project, begun, Phase.SERVING)
+        begun = record.write(new.project, replace(begun, counters=databases.counters(new)), Phase.SERVING)
         jobs.run(new, begun.primary, "discard")
         up.up(new, progress, declarations=False)
     with guard_hold.release(new.project, "upgrade"):
@@ -214,15 +213,7 @@ def loss(cluster: Cluster, begun: Record) -> str | None:
     since = f"every write since {local_time(datetime.fromisoformat(begun.started_at))}"
     if cluster.project.spec.postgres != begun.after.postgres:
         return since
-    try:
-        tables = databases.written_rows(cluster)
-    except (NoPrimary, ConnectionFailed):  # that may be the reason to return
-        return since
-    if not tables:
-        return f"{since}; the primary has counted no changed rows"
-    named = ", ".join(f"{rows} in {table}" for table, rows in tables[:_NAMED_TABLES])
-    more = f", and others in {len(tables) - _NAMED_TABLES} tables" if len(tables) > _NAMED_TABLES else ""
-    return f"{since}; the primary has counted these changed rows: {named}{more}"
+    return f"{since}; {databases.written_rows(cluster, begun.counters)}"
 
 
 def go_back(project: Project, begun: Record, progress: Progress, lost: str | None = None) -> Result:

@@ -115,8 +115,13 @@ def plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
     pending, image = record.read_minor(cluster.project), None
     with guard_hold.release(cluster.project, "upgrade"):
         if new.deployment.in_containers:  # a repeat completes the upgrade, and does not begin the next one
-            name = node_image(new.project.spec)
-            image = images.newest(cluster.runtime.containers(primary), name, progress, may_pull=pending is None)
+            name, containers = node_image(new.project.spec), cluster.runtime.containers(primary)
+            if "@" in name and name == node_image(cluster.project.spec) and pending is None:
+                image = images.successor(containers, name, progress)
+                after = replace(after, image=image.name)
+                new = configuration.cluster_with(cluster.project, after)
+            else:
+                image = images.newest(containers, name, progress, may_pull=pending is None)
         is_tagged = not image or image.is_tagged
         tried = new
         if image and not is_tagged:

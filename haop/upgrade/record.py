@@ -46,6 +46,7 @@ class Record:
     by_dump: bool
     update_extensions: bool
     started_at: str | None = None  # ISO 8601: the new version may have writes since then
+    counters: str = ""  # identifies the statistics that have counted these writes
     has_returned: bool = False
 
     @property

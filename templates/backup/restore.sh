@@ -278,11 +278,13 @@ as_owner() { psql_in_copy -U "$owner" "$@"; }
 # The backup may have an older superuser password. haop logs in with the current one, and then sets the other roles' passwords.
 primary() {
     list_problems
-    psql_in_copy -d postgres >/dev/null <<'SQL'
+    psql_in_copy -d postgres -v admin="${HAOP_ADMIN:-postgres}" >/dev/null <<'SQL'
 SET log_min_error_statement = panic; SET log_statement = none; SET log_min_duration_statement = -1;
 SET default_transaction_read_only = off;
 \set password `cat "$HAOP_PASSWORD_FILE"`
-ALTER ROLE postgres PASSWORD :'password';
+SELECT format('CREATE ROLE %I LOGIN SUPERUSER', :'admin') WHERE to_regrole(:'admin') IS NULL \gexec
+ALTER ROLE :"admin" PASSWORD :'password';
+SELECT 'ALTER ROLE haop_admin NOLOGIN PASSWORD NULL' WHERE :'admin' = 'postgres' AND to_regrole('haop_admin') IS NOT NULL \gexec
 SQL
 }
 

@@ -3,7 +3,7 @@
 # In place of an adopted service, the secrets are in a folder that only root can enter. The password file is for psql in
 # `docker compose exec`, as root or as postgres; HAProxy's user cannot read it.
 copy_secrets() {
-    for file in nodes password ca.crt passfile; do
+    for file in nodes password ca.crt passfile stop_with_stack; do
         if cmp -s "$HAOP_PRIVATE/$file" "$HAOP_SECRETS/$file"; then continue; fi
         if [ "$file" = passfile ]; then owner=postgres; else owner=65534; fi
         cp "$HAOP_PRIVATE/$file" "$HAOP_SECRETS/.new" && chmod 0600 "$HAOP_SECRETS/.new" &&
@@ -11,15 +11,32 @@ copy_secrets() {
     done
 }
 
-if [ "$(id -u)" = 0 ] && [ "${1:-serve}" = serve ]; then
+link_clients() {
+    for program in createdb createuser dropdb dropuser pg_dump pg_dumpall pg_restore psql reindexdb vacuumdb; do
+        ln -sf "${0%/*}/client.sh" "/usr/local/sbin/$program" || return 0
+    done
+}
+
+# `docker compose run db COMMAND`, as with the image of the adopted service. haop calls this script as another user.
+if [ "$(id -u)" = 0 ] && [ "${1:-serve}" != serve ]; then
+    case $1 in -*) set -- postgres "$@" ;; esac
+    unset PGPASSFILE
+    PGOPTIONS=$own_options LC_ALL=$own_locale
+    umask 022
+    exec "$@"
+fi
+
+if [ "$(id -u)" = 0 ]; then
     # A second Compose project of the same files, as for tests, expects its own empty database, not this cluster.
     if [ "${HAOP_PROJECT:-$HAOP_ADOPTED}" != "$HAOP_ADOPTED" ]; then
-        log_line FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: start another project without haop's lines; if it was renamed, change the name in those lines" >&2
+        log_line FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: if its folder was renamed, run haop up there; start another project without haop's lines" >&2
         exit 78
     fi
     mkdir -p "$HAOP_SECRETS"
     chmod 0755 "$HAOP_SECRETS"
     copy_secrets
+    link_clients
+    if [ -e /haop-admit ]; then install -m 0644 /haop-admit "$HAOP_SECRETS/admit"; rm /haop-admit; fi
     while sleep 2; do copy_secrets || true; done &
     if command -v gosu >/dev/null; then exec gosu 65534:65534 sh "$0"; fi
     if command -v su-exec >/dev/null; then exec su-exec 65534:65534 sh "$0"; fi

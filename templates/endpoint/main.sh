@@ -10,8 +10,9 @@ serve() {
     configure >"$HAOP_STATE/haproxy.cfg"
     cd "${0%/*}"
     watch_nodes &
+    announce
     server=
-    trap 'kill "$server" 2>/dev/null || true; exit 0' INT TERM
+    trap 'kill "$server" 2>/dev/null || true; await_nodes; exit 0' INT TERM
     while :; do
         # follow.lua logs each change of the route; HAProxy's own log would repeat it.
         HAOP_PARENT=$$ "$@" -db -f "$HAOP_STATE/haproxy.cfg" 2>"$HAOP_STATE/errors" &
@@ -30,6 +31,7 @@ check() { query 127.0.0.1 "$HAOP_PORT" 'SELECT pg_is_in_recovery()'; }
 settings() { echo "$HAOP_SCRIPT $HAOP_ALLOW"; }
 
 case ${1:-serve} in
-    check | forget | hold | resume | serve | settings) action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
+    admit | check | forget | hold | resume | say | serve | settings | stopped | stopping)
+        action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
     *) log_line FATAL "unknown command: $1" >&2; exit 78 ;;
 esac

@@ -23,6 +23,12 @@ copy_secrets() {
 if [ "${1:-}" = secrets ]; then copy_secrets; exit; fi # for haop, after a change of a password in .env
 if [ "$#" -gt 0 ] && [ "$1" != postgres ]; then exec "$@"; fi # docker compose run db1 psql ...
 
+# `haop adopt` tries a node on throwaway data, in a container that it removes afterwards.
+if [ -e /haop-rehearsal ]; then
+    place=/var/lib/haop-rehearsal first=$HAOP_NODE
+    export PGDATA=$place/data HAOP_CLUSTER=$place HAOP_REHEARSAL=yes
+fi
+
 # Root changes the owner of the volumes, copies the secrets, and switches to the user postgres.
 if [ "$(id -u)" = 0 ]; then
     mkdir -p "$HAOP_SECRETS" "$(dirname "$PGDATA")"

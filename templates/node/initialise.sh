@@ -8,6 +8,7 @@ initialise() {
     # shellcheck disable=SC2086 # several arguments each; POSTGRES_INITDB_ARGS as documented for the image
     "${bin}initdb" -D "$side" -U postgres --pwfile="$HAOP_SECRETS/superuser_password" --auth=scram-sha-256 \
         --data-checksums -E UTF8 $locale_options --no-sync ${in_container:+${POSTGRES_INITDB_ARGS:-}} >/dev/null
+    if [ "${HAOP_REHEARSAL:-}" ]; then printf '%s\n' 'archive_mode = off' 'fsync = off' >>"$side/postgresql.auto.conf"; fi
     if [ "$in_container" ]; then
         env -u PGOPTIONS sh "$HAOP_STACK/new_cluster.sh" "$side" &
         child=$!

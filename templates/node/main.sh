@@ -1,5 +1,6 @@
 # --- Prepare the data directory, then start PostgreSQL.
 
+case " $adopted " in *" $HAOP_NODE "*) sh "$HAOP_STACK/adopted.sh" start ;; esac
 read_marker
 if [ "$in_container" ]; then
     programs=$("${bin}postgres" --version | sed -n 's/.*(PostgreSQL) \([0-9]*\).*/\1/p')
@@ -34,6 +35,8 @@ if [ -e "$saved" ]; then rm "$saved"; fi
 unseal  # this node is now a standby, or the primary again
 if [ ! -s "$fence.room" ]; then head -c 4096 /dev/zero >"$fence.room" || true; fi  # reserves space for the marker
 unset PGOPTIONS
+# shellcheck disable=SC1091 # the keys SERVER_ENV_* of .env
+if [ -f "$HAOP_SECRETS/environment" ]; then . "$HAOP_SECRETS/environment"; fi
 # Process 1 ignores a stop until PostgreSQL has loaded and has a handler; a blocked signal waits. BusyBox lacks the option.
 if [ "$in_container" ] && env --block-signal=INT true 2>/dev/null; then exec env --block-signal=INT,TERM "${bin}postgres" "$@"; fi
 exec "${bin}postgres" "$@"

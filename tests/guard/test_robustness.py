@@ -124,7 +124,7 @@ def test_no_failover_on_stale_observations(shop: Cluster, monkeypatch: pytest.Mo
 
 
 @only_local  # the lock and the process are the same on both runtimes
-def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster) -> None:
+def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     project, before = shop.project, process.running_guard(shop.project)
     assert before
     shutil.rmtree(project.state / "guard")
@@ -132,7 +132,9 @@ def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster) -> N
     assert guard_pids(shop) == [before.pid]
     os.kill(before.pid, signal.SIGSTOP)  # so that it cannot retake the lock first
     shutil.rmtree(project.state / "guard")
-    after = process.ensure(project)
+    with monkeypatch.context() as patch:  # as systemd starts one: it does not look for a guard without a lock
+        patch.setattr(process, "stop", lambda _: None)
+        after = process.ensure(project)
     assert after
     assert {*guard_pids(shop)} == {before.pid, after.pid}
     os.kill(before.pid, signal.SIGCONT)

@@ -309,7 +309,7 @@ def test_up_applies_new_passwords_from_env(shop: Shop, monkeypatch: pytest.Monke
     assert "change passwords: postgres" in audit
     assert "change passwords: " in audit
     assert not [password for password in secret if password in audit]
-    assert (shop.root / ".haop/secrets/superuser_password").stat().st_mode & 0o777 == 0o600
+    assert (shop.cluster.project.records / "secrets/superuser_password").stat().st_mode & 0o777 == 0o600
 
 
 def _killed(*_: object) -> None:

@@ -1,6 +1,7 @@
 -- The facts that `haop adopt` needs about an existing server, as one JSON object. PostgreSQL 9.6 and newer; needs a
 -- superuser. "settings" has the values from files and the command line that differ from the default, as they are after
--- a restart. "rules" has the lines of pg_hba.conf that the official image does not write itself.
+-- a restart. "hidden" has those of files that pg_settings does not show: no loaded library knows them, or this session or
+-- its role has another value. "rules" has the lines of pg_hba.conf that the official image does not write itself.
 -- container.py replaces what an older version lacks.
 SELECT json_build_object(
     'major', current_setting('server_version_num')::int / 10000,
@@ -32,15 +33,24 @@ SELECT json_build_object(
     'receivers', (SELECT count(*) FROM pg_stat_replication JOIN pg_stat_activity USING (pid)
         WHERE datid IS NULL),  -- logical consumers have a database
     'settings', (SELECT coalesce(json_object_agg(name, CASE
-            WHEN pending_restart OR current_setting(name) = '(disabled)' OR name = 'search_path' THEN coalesce((
+            WHEN pending_restart OR current_setting(name) = '(disabled)' THEN coalesce((
                 SELECT setting FROM pg_file_settings AS f
                 WHERE lower(f.name) = lower(s.name) ORDER BY seqno DESC LIMIT 1), boot_val)
             ELSE current_setting(name) END ORDER BY name), '{}')
         FROM pg_settings AS s
-        WHERE context <> 'internal' AND CASE name  -- this session has another search_path
-                WHEN 'search_path' THEN name IN (SELECT lower(f.name) FROM pg_file_settings AS f)
-                ELSE source IN ('configuration file', 'command line') END
+        WHERE context <> 'internal' AND (source IN ('configuration file', 'command line')
+                OR source = 'environment variable' AND name <> 'max_stack_depth')
             AND (setting IS DISTINCT FROM boot_val OR pending_restart)),
+    'hidden', (SELECT coalesce(json_object_agg(name, setting), '{}') FROM (
+            SELECT DISTINCT ON (1) lower(name) AS name, setting FROM pg_file_settings WHERE name IS NOT NULL ORDER BY 1, seqno DESC) AS f
+        WHERE CASE WHEN name NOT IN (SELECT lower(name) FROM pg_settings) THEN name LIKE '%.%' ELSE name IN (
+            SELECT lower(name) FROM pg_settings WHERE source NOT IN ('configuration file', 'command line', 'override')
+                AND boot_val IS DISTINCT FROM f.setting) END),
+    'command_line', pg_read_file('postmaster.opts'),
+    'pending', ARRAY(SELECT lower(f.name) FROM pg_file_settings AS f LEFT JOIN pg_settings AS s ON lower(s.name) = lower(f.name)
+        WHERE s.pending_restart OR s.source = 'default' OR (
+            SELECT modification FROM pg_stat_file(f.sourcefile)) > pg_conf_load_time()
+        UNION SELECT lower(name) FROM pg_settings WHERE pending_restart),
     'rules', (SELECT coalesce(json_agg(
             concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), address, auth_method)
             ORDER BY line_number), '[]')

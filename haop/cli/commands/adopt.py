@@ -1,12 +1,13 @@
 """adopt: turn a running PostgreSQL container into a cluster."""
 
+import sys
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from haop.cli.commands import protection_options
+from haop.cli.commands import adopted_data, protection_options
 from haop.cli.commands.protection_options import BackupOption
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, confirm, folder, open_cluster
 from haop.errors import Refused
@@ -43,6 +44,15 @@ def adopt(
         str | None, typer.Option(help="For 14 and older: the cluster's image; default: the official one.")
     ] = None,
     backup: BackupOption = None,
+    stop_with_stack: Annotated[
+        bool | None,
+        typer.Option(help="Stop and start the nodes with the service; a terminal asks, with --yes the default is no."),
+    ] = None,
+    use_files: Annotated[
+        bool, typer.Option("--use-files", help="Go on from files that you put into the volume.")
+    ] = False,
+    discard_files: Annotated[bool, typer.Option("--discard-files", help="Delete such files instead.")] = False,
+    afresh: Annotated[bool, typer.Option("--afresh", help="Delete all data: start with an empty database.")] = False,
     undo: Annotated[bool, typer.Option("--undo", help="Give back the single container.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -54,9 +64,11 @@ def adopt(
     through an override file, so the application needs no change. With DIR, or the name of a container, the old
     container is stopped and kept, and applications need a new address.
 
-    The volume becomes that of db1: no data are copied or deleted. Shows the plan and asks first. If it is interrupted,
-    run the same command again to continue. If the container cannot be adopted, haop lists every reason and exits with
-    code 2. On a terminal, and without --yes, it also asks for a folder for backups and an address for alerts.
+    The volume becomes that of db1: no data are copied or deleted. Shows the plan and asks first. Before anything stops,
+    it tries a throwaway node; if the application's role cannot connect after the switch, it undoes the adoption. If it
+    is interrupted, run the same command again to continue. If the container cannot be adopted, haop lists every reason
+    and exits with code 2. On a terminal, and without --yes, it also asks for a folder for backups, for an address for
+    alerts, and whether the nodes shall stop with your stack.
 
     PostgreSQL 9.6 to 14 is copied into a newer version, by a dump. haop rehearses that first, also with --dry-run, and
     says how long the database will be unavailable. The old volume is only read; --undo returns to it, without the
@@ -69,12 +81,18 @@ def adopt(
       haop adopt db --nodes 3
       haop adopt db --postgres 17
       haop adopt shop-db-1 ha --yes --json
+      haop adopt db --yes --stop-with-stack
+      haop adopt --use-files
       haop adopt --undo
     """
-    if undo:
-        if directory or name or first_port or database or passfile or postgres or image or backup:
-            raise Refused("--undo takes no folder and no settings", hint="in the project's folder: haop adopt --undo")
-        _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
+    actions = {"--undo": undo, "--use-files": use_files, "--discard-files": discard_files, "--afresh": afresh}
+    if chosen := [action for action, is_given in actions.items() if is_given]:
+        settings = (directory, name, first_port, database, passfile, postgres, image, backup, stop_with_stack)
+        _require_alone(chosen, has_settings=any(each is not None for each in settings))
+        if undo:
+            _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
+        else:
+            adopted_data.run(ctx, chosen[0], dry_run=dry_run, yes=yes, as_json=as_json)
         return
     if not container:
         raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
@@ -82,9 +100,9 @@ def adopt(
     from haop.adoption import plan as planning
     from haop.adoption.record import Adoption
     from haop.cli.output.console import ERR, OUT, Steps, print_json, warn
-    from haop.model.finding import Severity
 
     become_owner((folder(ctx) / (directory or "")).resolve())
+    may_ask = not (yes or dry_run or as_json)
     passwords = planning.read_passfile(passfile) if passfile else ()
     options = planning.AdoptOptions(
         name=name,
@@ -94,10 +112,12 @@ def adopt(
         postgres=postgres,
         image=image,
         passwords=passwords,
+        stop_with_stack=stop_with_stack,
+        ask_to_stop_with_stack=lambda: may_ask and _ask_to_stop_with_stack(),
     )
     root, plan = planning.plan(container, folder(ctx), directory, options, Steps())
     if isinstance(plan, Adoption):
-        protection = protection_options.choose(backup, folder(ctx), root, may_ask=not (yes or dry_run or as_json))
+        protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask)
         plan = planning.with_protection(plan, protection)
     if not as_json:
         for line in _plan_lines(plan) if isinstance(plan, Adoption) else _resume_lines(plan):
@@ -114,14 +134,25 @@ def adopt(
                 warn(f"what was written without them is in {plan.taken.volume}, and not in the cluster", None)
         confirm(question, assume=yes)
         assessment = operation.execute(root, plan, Steps(), passwords)
-        for finding in assessment.findings:
-            if finding.severity is not Severity.INFO:
-                warn(finding.message, finding.hint)
+        adopted_data.report(assessment, "the data are in the cluster", "; to go back: haop adopt --undo")
         finished = True
         start = "" if plan.override else f"cd {quote(str(root))} && "
         ERR.print(f"adopted; next: {start}haop status, then haop drill failover", soft_wrap=True)
     if as_json:
         print_json(_document(root, plan, done=finished))
+
+
+def _require_alone(actions: list[str], *, has_settings: bool) -> None:
+    if len(actions) > 1:
+        raise Refused(f"{' and '.join(actions)} exclude each other", hint="choose one")
+    if has_settings:
+        hint = f"in the project's folder: haop adopt {actions[0]}"
+        raise Refused(f"{actions[0]} takes no folder and no settings", hint=hint)
+
+
+def _ask_to_stop_with_stack() -> bool:
+    question = "Shall the database stop and start with your stack, so that a copy of its stopped volume stays safe?"
+    return sys.stdin.isatty() and sys.stderr.isatty() and typer.confirm(question, default=True, err=True)
 
 
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
@@ -186,6 +217,7 @@ def _name(plan: "Adoption | Record") -> str:
 
 def _plan_lines(plan: "Adoption") -> list[str]:
     """The plan as text."""
+    from haop.adoption.rules import PLAIN_DEFAULTS
     from haop.model.config.spec import node_image
     from haop.model.text import elapsed_seconds
 
@@ -204,21 +236,22 @@ def _plan_lines(plan: "Adoption") -> list[str]:
         *([f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"] if plan.dump else []),
         "",
         "steps:",
-        "  1. create images, containers and haop's roles"
+        "  1. create images and containers, rehearse with a throwaway node, create haop's roles"
         + (f"; set the passwords of .env for: {accounts}" if accounts else ""),
         f"  2. stop {old.name}: the database is unavailable for {outage}"
         + ("" if override else f"; {_restart_policy(old.restart)}the container is kept"),
         f"  3. {data}",
         "  4. start db1"
-        + (f"; the service {override.service} becomes an endpoint that leads to it" if override else ""),
+        + (f"; the service {override.service} becomes an endpoint that leads to it" if override else "")
+        + f"; connect as {spec.owner}, and undo the adoption if that fails" * bool(override or not plan.dump),
         f"  5. clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
     ]
     if override:
         file = Path(override.file).name
         how = f"new file {file}" if not override.copy else f"appended to {file} (a copy stays in {override.copy})"
         lines += ["", f"{how}:", *(f"  + {line}" for line in override.text.splitlines())]
-    if spec.parameters:
-        carried = ", ".join(f"{key} = {value}" for key, value in spec.parameters.items())
+    if own := [f"{key} = {value}" for key, value in spec.parameters.items() if PLAIN_DEFAULTS.get(key) != value]:
+        carried = ", ".join(own)
         lines += ["", f"settings kept: {carried}"]
     if plan.remarks:
         lines += ["", "notes:"]
@@ -266,6 +299,7 @@ def _document(root: Path, plan: "Adoption | Record", *, done: bool) -> dict[str,
             "database": spec.database,
             "owner": spec.owner,
             "nodes": [{"name": node.name, "port": node.port} for node in spec.nodes],
+            "stop_with_stack": spec.stops_with_stack,
             "parameters": dict(spec.parameters),
             "passwords": [account.name for account in plan.accounts],
             "remarks": [asdict(remark) for remark in plan.remarks],

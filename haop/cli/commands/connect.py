@@ -130,6 +130,9 @@ def psql(
         database = default_database
     if user in spec.roles and not (superuser or spec.compatibility.psql_superuser):
         username = user
+    as_superuser = superuser or username == SUPERUSER
+    if username == SUPERUSER:  # haop may log in as a superuser of its own, which takes that role
+        username = None
     if not cluster.runtime.psql():
         _bring_file_into_container(given)
     login = [f"--{name}={value}" for name, value in (("dbname", database), ("username", username)) if value]
@@ -137,7 +140,7 @@ def psql(
     if spec.compatibility.psql_superuser:
         operation.require_safe_public(cluster, chosen)
         code = run(superuser=True)
-    elif superuser or username == SUPERUSER:
+    elif as_superuser:
         code = _psql_as_superuser(run)
     else:
         code = _psql_as_role(run, f"haop psql connects as {user}; {_rights_hint(cluster, user, default_database)}")

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from haop.doctor.facts import Facts
+from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.config.spec import slot_of
 from haop.model.diagnosis import Check, Group, HbaRule, Results, ServerFacts, checking, error, info, warning
 from haop.model.finding import Gap
@@ -104,8 +105,9 @@ def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, 
     keys = {role: facts.spec.password_key(role) for role in facts.spec.roles}
     return {
         **{role: (key, secrets.values[key]) for role, key in keys.items() if secrets.values.get(key)},
-        "postgres": ("POSTGRES_PASSWORD", secrets.postgres_password),
-        facts.spec.owner: ("DATABASE_PASSWORD", secrets.database_password),
+        secrets.admin_user: (ADMIN_KEY if secrets.admin_user == ADMIN else "POSTGRES_PASSWORD", secrets.admin_password),
+        # An adopted application may have its own; application-refused says if neither works.
+        **({} if facts.spec.guests else {facts.spec.owner: ("DATABASE_PASSWORD", secrets.database_password)}),
         secrets.replication_user: ("REPLICATION_PASSWORD", secrets.replication_password),
         secrets.rewind_user: ("REWIND_PASSWORD", secrets.rewind_password),
         secrets.monitor_user: ("MONITOR_PASSWORD", secrets.monitor_password),

@@ -19,7 +19,7 @@ from haop.model.promotion import Accept, Verdict, after_salvage, most_advanced, 
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
-from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal, remedy
+from haop.model.status import ClusterStatus, Reachable, Unreachable, put_back_error, refusal, remedy
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
 from haop.project import losses
@@ -56,6 +56,9 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
         NoPrimary: no standby answers.
     """
     require_no_primary(status)
+    for node in status.nodes:  # a standby has the data that the owner has replaced
+        if node.service.put_back and members.promotions.last_primaries <= {node.name}:
+            raise put_back_error(node.name)
     # Fence everything that is not a standby for certain: a primary whose data were deleted may still be running.
     roles = {name: members.role_of_data(name) for name in _unfenced(status)}
     fence = (*(name for name in roles if roles[name] is not Role.STANDBY), *(n.name for n in status.fence_broken))

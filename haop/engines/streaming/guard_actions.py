@@ -41,6 +41,9 @@ class StreamingGuardOperations:
         unconfirmed_standbys.forget(self._members.project)
         self._members.promotions.forget()
 
+    def highest_timeline(self) -> int:
+        return self._members.promotions.highest_timeline(self._members.observe())
+
     def adopt_configuration(self) -> None:
         converge.adopt_configuration(self._members)
 

@@ -5,6 +5,8 @@ Also the service definition of a node, the reading of its log, and its clean shu
 
 import math
 import posixpath
+import re
+import shlex
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -19,7 +21,7 @@ from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
 from haop.model import authentication
-from haop.model.config.sections import layout
+from haop.model.config.sections import SERVER_ENV, layout
 from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
 from haop.model.history import History
 from haop.model.lsn import Lsn
@@ -45,6 +47,7 @@ _USUAL_PROMOTION_SECONDS = 0.15
 # To change the volume's owner, and to switch to the user postgres.
 _CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
 _PORT = 5432
+_VARIABLE = re.compile(rf"{SERVER_ENV}[A-Za-z_]\w*", re.ASCII)
 
 _STARTING = "57P03"  # cannot_connect_now
 _SCRIPT = "haop: "  # prefix of the node script's messages
@@ -333,7 +336,12 @@ def _secrets(
         for peer in peers.values()
         for user, password in accounts.items()
     ]
-    secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": passwords.postgres_password + "\n"}
+    secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": passwords.admin_password + "\n"}
+    variables = {
+        key.removeprefix(SERVER_ENV): text for key, text in passwords.values.items() if _VARIABLE.fullmatch(key)
+    }
+    if variables:
+        secrets["environment"] = "".join(f"export {name}={shlex.quote(text)}\n" for name, text in variables.items())
     if unattended:
         secrets["owner_password"] = passwords.database_password + "\n"
     if tls:

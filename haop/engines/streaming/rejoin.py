@@ -10,7 +10,7 @@ from haop.engines.streaming.members import Members
 from haop.errors import HaopError, Refused
 from haop.model.server import Role
 from haop.model.service import State
-from haop.model.status import ClusterStatus, Reachable
+from haop.model.status import ClusterStatus, Reachable, put_back_error
 from haop.project import guard_hold
 from haop.system.waiting import wait_until
 
@@ -44,6 +44,7 @@ def plan_rejoin(members: Members, status: ClusterStatus, node: str) -> Rejoining
     Raises:
         Refused: the node needs a rebuild.
     """
+    _require_own_files(status, node)
     primary, slot = members.primary_for(status, node), status.slot(members.spec.node(node).slot)
     if status.streams(node):
         return Rejoining(f"{node} is already streaming from {primary}: nothing to do")
@@ -56,6 +57,11 @@ def plan_rejoin(members: Members, status: ClusterStatus, node: str) -> Rejoining
         return Rejoining(f"start {node} as a standby of {primary}")
     summary = f"make {node} a standby of {primary}; discard writes that only {node} has, but keep their WAL"
     return Rejoining(summary, rewinds=True)
+
+
+def _require_own_files(status: ClusterStatus, node: str) -> None:
+    if status.node(node).service.put_back:
+        raise put_back_error(node)
 
 
 def _restart(members: Members, status: ClusterStatus, node: str) -> None:
@@ -91,6 +97,7 @@ def plan_rebuild(members: Members, status: ClusterStatus, node: str) -> str:
         Refused: the node is the primary; or the primary has tablespaces, which cannot be cloned next to the old data.
         NoPrimary: there is no primary to clone.
     """
+    _require_own_files(status, node)
     primary = members.primary_for(status, node)
     source = status.node(primary)
     tablespaces = (

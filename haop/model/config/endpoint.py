@@ -26,6 +26,7 @@ class ProxySpec:
     listen: str = LOOPBACK
     allow: tuple[str, ...] = ()  # client networks, in addition to the endpoint's own
     service: str | None = None  # the service of the application's Compose project that the endpoint replaces
+    stop_with_stack: bool = False  # the guard stops and starts the nodes with that service
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
@@ -42,12 +43,15 @@ class ProxySpec:
             listen=table.text("listen", LOOPBACK) or LOOPBACK,
             allow=tuple(table.texts("allow")),
             service=table.matching("service", _SERVICE, "the name of a Compose service"),
+            stop_with_stack=table.flag("stop_with_stack", default=False),
         )
         table.close()
         spec._check(table)
         return spec if enabled else None
 
     def _check(self, table: Table) -> None:
+        if self.stop_with_stack and not self.service:
+            raise SpecError(table.key("stop_with_stack"), "only for a service that haop adopt has taken over")
         if self.port and self.port == self.replica_port:
             raise SpecError(table.key("replica_port"), f"{self.port} is already {table.key('port')}")
         try:

@@ -15,6 +15,16 @@ _DOCKER_SIZE = re.compile(r"\d+[kmg]b?")
 FOLDER = re.compile(r"[^~].*")
 IMAGE = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*")
 
+# The lists of [compose], each with the shape of an entry and an example.
+SURROUNDINGS = {
+    "volumes": (r"(/[^:\n]*|\w[\w.-]*):/[^:\n]+(:ro)?", "/srv/import:/import:ro"),
+    "networks": (r"\w[\w.-]*", "shop_default"),
+    "extra_hosts": (r"[\w.-]+[:=][\w.:\[\]-]+", "erp.example:10.0.0.7"),
+    "dns": (r"[\da-fA-F.:]+", "10.0.0.2"),
+    "dns_search": (r"[\w.-]+", "example.org"),
+}
+SERVER_ENV = "SERVER_ENV_"  # keys of `.env` that begin so are variables of the servers, without this prefix
+
 _STOPPED_SECONDS = 0.5
 
 NOTIFY_URLS, HEARTBEAT = "NOTIFY_URLS", "HEARTBEAT_URL"  # keys of `.env`: they contain tokens and passwords
@@ -60,6 +70,12 @@ class ComposeSpec:
     cpus: float | None = None
     shm_size: str = "256m"
     init_scripts: str | None = None  # a folder, absolute or relative to the project's
+    # What the servers can reach, as in Compose.
+    volumes: tuple[str, ...] = ()  # SOURCE:TARGET or SOURCE:TARGET:ro; an existing volume, or an absolute path
+    networks: tuple[str, ...] = ()  # of other projects; a node joins those that exist
+    extra_hosts: tuple[str, ...] = ()
+    dns: tuple[str, ...] = ()
+    dns_search: tuple[str, ...] = ()
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
@@ -69,9 +85,22 @@ class ComposeSpec:
             cpus=table.number("cpus"),
             shm_size=table.size_text("shm_size", _DOCKER_SIZE) or "256m",
             init_scripts=table.folder("init_scripts", FOLDER, "a folder relative to that of haop.toml"),
+            **{key: _entries(table, key, *rule) for key, rule in SURROUNDINGS.items()},
         )
         table.close()
         return spec
+
+    @property
+    def mounts(self) -> list[tuple[str, str, bool]]:
+        """The source and the target of each of `volumes`, and whether it is read-only."""
+        return [(parts[0], parts[1], len(parts) > 2) for parts in (each.split(":") for each in self.volumes)]
+
+
+def _entries(table: Table, key: str, shape: str, example: str) -> tuple[str, ...]:
+    entries = table.texts(key)
+    if wrong := [entry for entry in entries if not re.fullmatch(shape, entry)]:
+        raise SpecError(table.key(key), f'expected entries such as "{example}", not {wrong[0]!r}')
+    return entries
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,6 +34,7 @@ from haop.model.config.hosts import (
     check_sidecars,
 )
 from haop.model.config.sections import (
+    SURROUNDINGS,
     Compatibility,
     ComposeSpec,
     GuardSpec,
@@ -220,6 +221,11 @@ class ClusterSpec:
         return frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of)
 
     @property
+    def stops_with_stack(self) -> bool:
+        """Whether the nodes stop and start with the service of an adopted application."""
+        return bool(self.endpoint and self.endpoint.stop_with_stack)
+
+    @property
     def all_databases(self) -> tuple[DatabaseSpec, ...]:
         """The application's database, then the further ones."""
         return DatabaseSpec(self.database, self.owner, self.extensions), *self.databases
@@ -307,6 +313,7 @@ class ClusterSpec:
         check_fast_failover(hosts_spec, spec.nodes, sync_strict=spec.sync_strict)
         _check_notifier(spec)
         _check_names(spec, document)
+        _check_adoption(spec)
         check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))
         if spec.zero_loss:
             check_zero_loss(spec.parameters, salvages=spec.guard.salvage)
@@ -396,6 +403,16 @@ def _check_notifier(spec: ClusterSpec) -> None:
             raise SpecError(table, f"[{table}] needs the {watcher}: set {key} = true, or remove the table")
 
 
+def _check_adoption(spec: ClusterSpec) -> None:
+    """Check the keys that `haop adopt` sets."""
+    if spec.stops_with_stack and not spec.guard.enabled:
+        raise SpecError("endpoint.stop_with_stack", "it needs the guard: set guard.enabled = true, or remove this key")
+    if spec.hosts and (key := next((key for key in SURROUNDINGS if getattr(spec.compose, key)), None)):
+        raise SpecError(f"compose.{key}", 'only with runtime = "compose"')
+    if spec.adopted and spec.deployment is not COMPOSE:
+        raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
+
+
 def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
     """Check that names and ports are unique, and that the local runtime has no container settings."""
     if "compose" in document and not spec.deployment.in_containers:
@@ -408,8 +425,6 @@ def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
             raise SpecError("database.require_tls", "over several hosts clients need TLS; remove it")
     if spec.guard.service and not spec.deployment.in_containers:
         raise SpecError("guard.service", f'only with runtime = "compose", not {spec.runtime!r}')
-    if spec.adopted and spec.deployment is not COMPOSE:
-        raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
     if spec.hosts:
         return
     taken = {node.port: f"node '{node.name}'" for node in spec.nodes}

@@ -157,6 +157,8 @@ class ContainerFence:
         """Make PostgreSQL refuse to start on the data. If that fails, the marker remains and haop enforces it."""
         if self._containers.files.size(name, self._data / "PG_VERSION") is None:
             return
+        if self.read_marker(name) == fence_marker.PUT_BACK:  # they are the owner's, and stay as they are
+            return
         try:
             with self._writing:
                 self._containers.files.ensure(name, self._data / fence_marker.CONF, fence_marker.line(name))

@@ -59,10 +59,10 @@ trap 'rm -f "$PGPASSFILE"' EXIT
 trap : INT
 trap 'exit 1' TERM HUP
 {
-    [ "$PGUSER" != postgres ] ||
-        printf '127.0.0.1:5432:*:postgres:%s\n' "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/superuser_password")"
-    printf '127.0.0.1:5432:*:%s:%s\n' "$HAOP_OWNER" "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/owner_password")"
     printf '%s\n' "$HAOP_PASSFILE_LINES"
+    [ "$PGUSER" != "$HAOP_ADMIN" ] ||
+        printf '127.0.0.1:5432:*:%s:%s\n' "$PGUSER" "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/superuser_password")"
+    printf '127.0.0.1:5432:*:%s:%s\n' "$HAOP_OWNER" "$(sed 's/[\:]/\\&/g' "$HAOP_SECRETS/owner_password")"
 } > "$PGPASSFILE"
 unset HAOP_PASSFILE_LINES
 psql "$@"
@@ -72,7 +72,8 @@ psql "$@"
 class ContainerNetworks:
     """The networks of the nodes; `hosts` are the nodes' names on the replication network."""
 
-    def __init__(self, containers: "Containers", stack: str, hosts: Mapping[str, str]) -> None:
+    def __init__(self, containers: "Containers", stack: str, hosts: Mapping[str, str], others: Sequence[str]) -> None:
+        self._others = others  # of other projects
         self._containers = containers
         self._stack = stack
         self._hosts = hosts
@@ -90,7 +91,7 @@ class ContainerNetworks:
 
     def cut(self, name: str, *, clients: bool) -> None:
         """Disconnect a node from the replication network and, if `clients`, the applications' network."""
-        for network in self.names if clients else (self._replication,):
+        for network in (*self.names, *self._joined(name)) if clients else (self._replication,):
             self._containers.disconnect(name, network)
 
     def reconnect(self, name: str) -> None:
@@ -98,6 +99,23 @@ class ContainerNetworks:
         found = self._containers.inspect(name)
         for network in self.missing(found) if found else ():
             self._connect(name, network)
+        self.join_others(name)
+
+    def join_others(self, name: str) -> None:
+        """Connect a node to the other projects' networks. It could not start with one that was removed meanwhile."""
+        joined = self._joined(name)
+        for network in self._others if self._containers.inspect(name) else ():
+            identity = self._containers.network_id(network)
+            is_current = identity and joined.get(network) in {identity, ""}  # empty until its first start
+            if network in joined and not is_current:
+                self._containers.disconnect(name, network)
+            if identity and not is_current:
+                self._containers.connect(name, network, [])
+
+    def _joined(self, name: str) -> dict[str, str]:
+        found = self._containers.inspect(name) if self._others else None
+        attached = found["NetworkSettings"]["Networks"] if found else {}
+        return {network: each["NetworkID"] for network, each in attached.items() if network in self._others}
 
     def _connect(self, name: str, network: str) -> None:
         aliases = [self._hosts[name]] if network == self._replication else [name, f"{name}.{network}"]
@@ -129,7 +147,7 @@ class ComposeRuntime(Runtime):
     @cached_property
     def _networks(self) -> ContainerNetworks:
         hosts = {node.name: self.endpoint(node.name, peers=True).host for node in self._spec.nodes}
-        return ContainerNetworks(self.stack.containers, self._spec.name, hosts)
+        return ContainerNetworks(self.stack.containers, self._spec.name, hosts, self._spec.compose.networks)
 
     @property
     def networks(self) -> Sequence[str]:
@@ -328,6 +346,7 @@ class ComposeRuntime(Runtime):
                 intruder,
                 problem=problem,
                 needs_rebuild=marker == fence_marker.STRANDED,  # Docker keeps restarting it
+                put_back=marker == fence_marker.PUT_BACK,
             )
         problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
         if not is_node(self._spec, name):
@@ -341,11 +360,13 @@ class ComposeRuntime(Runtime):
         """The state of a node that is not running, completed from its volume."""
         data = preflight.find_data(self._spec, self.stack.containers, name, self.stack.data)
         fenced = self.stack.fence.blocks_primary(name)
+        marker = self.stack.fence.read_marker(name) if fenced else ""
         return replace(
             known,
             state=State.STOPPED if data else State.ABSENT,
             fenced=fenced,
-            needs_rebuild=fenced and fence_marker.needs_rebuild(self.stack.fence.read_marker(name)),
+            needs_rebuild=fence_marker.needs_rebuild(marker),
+            put_back=marker == fence_marker.PUT_BACK,
         )
 
     def start(self, service: Service) -> None:
@@ -354,6 +375,8 @@ class ComposeRuntime(Runtime):
         if service.is_guest and not self.stack.containers.inspect(service.name):
             return  # a finding says how to create it
         marker = self.stack.fence.read_marker(service.name) if is_node(self._spec, service.name) else ""
+        if is_node(self._spec, service.name):
+            self._networks.join_others(service.name)
         if marker != fence_marker.FENCED and not fence_marker.is_rebuild(marker):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         self.stack.containers.start(service.name)
@@ -430,9 +453,8 @@ class ComposeRuntime(Runtime):
         """Through `docker exec`; the script uses the passwords in the container."""
         if self.state(name).state is not State.RUNNING:
             raise HaopError(f"{name} is not running", hint="haop status")
-        return _psql_argv(
-            self.stack.containers.id(name), _SECRETS, self._spec, arguments, superuser=superuser, terminal=terminal
-        )
+        container, admin = self.stack.containers.id(name), self.stack.project.secrets(exposed=True).admin_user
+        return _psql_argv(container, admin, self._spec, arguments, superuser=superuser, terminal=terminal)
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove containers and networks; with `volumes`, the volumes and the home. Needs no file of `stack/`."""
@@ -481,18 +503,19 @@ def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
 
 
 def _psql_argv(
-    container: str, secrets: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
+    container: str, admin: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
 ) -> tuple[str, ...]:
     """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate names."""
-    settings = session.psql_settings(superuser=superuser, public=spec.compatibility.psql_superuser)
+    settings = session.psql_settings(superuser=superuser, public=spec.compatibility.psql_superuser, login=admin)
     environment = {
-        "HAOP_SECRETS": secrets,
+        "HAOP_SECRETS": _SECRETS,
+        "HAOP_ADMIN": admin,
         "HAOP_OWNER": spec.owner,
         "PGHOST": "127.0.0.1",
         "PGPORT": "5432",
-        "PGUSER": session.SUPERUSER if superuser else spec.owner,
+        "PGUSER": admin if superuser else spec.owner,
         "PGDATABASE": spec.database,
-        **authentication.verification_variables(f"{secrets}/ca.crt"),
+        **authentication.verification_variables(f"{_SECRETS}/ca.crt"),
         "PGAPPNAME": "haop psql",
         "PGOPTIONS": session.options(settings),
     }

@@ -75,9 +75,8 @@ def check_port_unchanged(node: NodeSpec, data: Path) -> None:
     """Refuse to change the port of a running node, from the fourth line of its lock file (miscadmin.h)."""
     with suppress(FileNotFoundError, ValueError):
         with os.fdopen(private_files.regular(data / "postmaster.pid"), encoding="utf-8") as file:
-            process, _, _, port, *_ = file.read(4096).splitlines()
-        # A negative process ID: a single-user server, as pg_rewind starts it; it has no port.
-        if port != str(node.port) and not process.startswith("-"):
+            _, _, _, port, _, address, *_ = file.read(4096).splitlines()
+        if address and port != str(node.port):  # a server that only recovers, before a rewind, listens nowhere
             raise Refused(
                 f"{node.name} runs on port {port}; haop.toml says {node.port}",
                 hint=f"set the port back to {port}, run haop down, then change it",

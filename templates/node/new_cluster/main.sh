@@ -12,7 +12,7 @@ if ! { roles_sql; cat "$HAOP_STACK/roles.sql"; database_sql; } | superuser_psql 
     refuse "cannot create the roles and the database"
 fi
 set -- "$scripts"/*
-if [ -e "$1" ] || [ -L "$1" ]; then create_declared; run_scripts "$@"; fi
+if [ -z "${HAOP_REHEARSAL:-}" ] && { [ -e "$1" ] || [ -L "$1" ]; }; then create_declared; run_scripts "$@"; fi
 keep_image_settings
 stop_server
 rm -rf "$work"

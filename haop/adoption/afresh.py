@@ -1,0 +1,96 @@
+"""`haop adopt --afresh`: an empty database, as a plain container has after `docker compose down --volumes`.
+
+The cluster stays the same, and so do its backups: a restore can return to the time before.
+"""
+
+from pathlib import Path
+
+from haop.adoption import findings
+from haop.adoption.container import connect_client
+from haop.adoption.record import OldContainer, Record
+from haop.cluster import Cluster
+from haop.errors import HaopError, Refused
+from haop.operations import status, up
+from haop.postgres.connection import BoundedConnection, query
+from haop.project.audit import audited
+from haop.system.progress import Progress
+from haop.upgrade import databases
+
+_KEPT = ("postgres", "template1")
+_OTHER_ROLES = """SELECT format(%s, rolname) FROM pg_roles
+    WHERE oid <> 10 AND rolname !~ '^(pg|haop)_' AND rolname <> ALL (%s) ORDER BY rolname"""  # 10: that of initdb
+_CREATE = "SELECT format('CREATE DATABASE %%I OWNER %%I', %s::text, %s::text)"
+_RUN_SCRIPTS = """set -e
+set -- /docker-entrypoint-initdb.d/*
+[ -e "$1" ] || exit 0
+export HAOP_CURRENT=/dev/null PGDATA="$(mktemp -d)"
+trap 'rm -r "$PGDATA"' EXIT
+printf %s "$HAOP_PASSWORD" >"$PGDATA/password"
+POSTGRES_PASSWORD_FILE=$PGDATA/password bash -c "$HAOP_SCRIPT" init_scripts.sh "$@"
+"""
+
+
+def plan(cluster: Cluster) -> tuple[Record, OldContainer, list[str]]:
+    """The adoption, the container of its service, and the databases that would be emptied. Changes nothing.
+
+    Raises:
+        Refused: the service was not adopted in place, or does not run.
+        NoPrimary: there is no primary.
+    """
+    state = Record.read(cluster.project.root)
+    if not (state and state.override):
+        hint = "drop and create the database in: haop psql --superuser"
+        raise Refused("--afresh is for a Compose service that haop adopt has taken over", hint=hint)
+    service = state.override.service
+    stopped = Refused(
+        f"{service} does not run", hint=f"docker compose up --detach {service}; then: haop adopt --afresh"
+    )
+    with connect_client() as docker:
+        found = docker.of_service(state.override)
+        if not found or not (container := docker.find(found["Id"])).running or not container.managed_by_haop:
+            raise stopped
+    return state, container, [name for name in databases.names(cluster) if name != "template1"]
+
+
+def execute(cluster: Cluster, state: Record, service: OldContainer, progress: Progress) -> status.Assessment:
+    """Drop the application's databases and roles, then do what the image does at its first start.
+
+    Raises:
+        HaopError: a step failed; the same command begins again.
+    """
+    secrets = cluster.secrets
+    own = ["postgres", service.login, secrets.replication_user, secrets.rewind_user, secrets.monitor_user]
+    with audited(cluster.project, "adopt --afresh"):
+        with progress.step("drop the databases and roles"):
+            with databases.primary(cluster) as link:
+                _run_each(link, query("adoption/empty_server"))
+            for name in _KEPT:
+                with databases.primary(cluster, name) as link:
+                    _run_each(link, query("adoption/empty_database"))
+                    for statement in ("REASSIGN OWNED BY %I TO postgres", "DROP OWNED BY %I"):
+                        _run_each(link, _OTHER_ROLES, statement, own)
+            with databases.primary(cluster) as link:
+                _run_each(link, _OTHER_ROLES, "DROP ROLE %I", own)
+        with progress.step(f"create the database {service.database}, run the init scripts"):
+            with databases.primary(cluster) as link:
+                if service.database not in _KEPT:
+                    _run_each(link, _CREATE, service.database, service.login)
+            _run_init_scripts(cluster.project.stack, service)
+        findings.note_placeholder(cluster.project.root, state)
+        return up.up(cluster, progress)
+
+
+def _run_each(link: BoundedConnection, statements: str, *parameters: object) -> None:
+    for (statement,) in link.execute(statements, parameters or None).fetchall():
+        link.execute(statement)
+
+
+def _run_init_scripts(stack: Path, service: OldContainer) -> None:
+    variables = {"POSTGRES_USER": service.login, "POSTGRES_DB": service.database, "HAOP_PASSWORD": service.password}
+    variables["HAOP_SCRIPT"] = (stack / "init_scripts.sh").read_text(encoding="utf-8")
+    try:
+        with connect_client() as docker:
+            docker.run_shell(service, _RUN_SCRIPTS, variables)
+    except HaopError as error:
+        reason = error.message.partition(": ")[2]
+        raise HaopError(f"an init script failed: {reason}", hint="correct it, then: haop adopt --afresh") from error

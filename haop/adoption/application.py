@@ -1,0 +1,84 @@
+"""The application's Compose project: runs `docker compose` with its files, as its containers were started."""
+
+import json
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from haop.adoption.record import ComposeProject, Override
+from haop.system import state_file
+from haop.system.programs import run
+
+_SECONDS = 600.0  # an image may have to be pulled or built
+# A second container of the service cannot have these.
+_UNIQUE = ("ports", "container_name", "mac_address", "depends_on", "links", "post_start", "pre_stop")
+
+
+def configuration(project: ComposeProject, *services: str) -> dict[str, Any]:
+    """The merged configuration of all Compose files, or that of some services.
+
+    Raises:
+        CommandFailed: Compose cannot read the files, or they have no such service.
+    """
+    found: dict[str, Any] = json.loads(_compose(project, "config", "--format", "json", *services))
+    return found
+
+
+def service(project: ComposeProject, name: str) -> dict[str, Any]:
+    found: dict[str, Any] = configuration(project, name)["services"][name]
+    return found
+
+
+def default_name(project: ComposeProject) -> str:
+    """The name that Compose gives the project without `--project-name`."""
+    return str(configuration(replace(project, name=""))["name"])
+
+
+def create(project: ComposeProject, name: str) -> None:
+    """Replace the container of a service, if its configuration has changed; do not start it."""
+    _compose(project, "up", "--no-start", "--no-deps", name)
+
+
+def start(project: ComposeProject, name: str) -> None:
+    """Start one service; Compose recreates its container if the configuration has changed."""
+    _compose(project, "up", "--detach", "--no-deps", name)
+
+
+def run_beside(override: Override, container: str, private: Path) -> None:
+    """Start a container of the service as it is with the override, under another name, while the old one runs."""
+    lines, merged = private / "rehearsal.yaml", private / "secrets" / "rehearsal.json"
+    with temporary(lines, override.text):
+        found = configuration(_with_files(override, [*existing_files(override.project), str(lines)]), override.service)
+    own = {key: value for key, value in found["services"][override.service].items() if key not in _UNIQUE}
+    found["services"] = {override.service: {**own, "networks": [*own["networks"]]}}  # without addresses and aliases
+    with temporary(merged, json.dumps(found)):
+        _compose(_with_files(override, [str(merged)]), "run", "--detach", "--name", container, override.service)
+
+
+def existing_files(project: ComposeProject) -> list[str]:
+    return [file for file in project.files if Path(file).exists()]
+
+
+def _with_files(override: Override, files: Sequence[str]) -> ComposeProject:
+    return replace(override.project, files=files)
+
+
+@contextmanager
+def temporary(path: Path, text: str) -> Iterator[None]:
+    """A file that may have the application's secrets."""
+    state_file.replace(path, text, mode=0o600, durable=False)
+    try:
+        yield
+    finally:
+        path.unlink(missing_ok=True)
+
+
+def _compose(project: ComposeProject, *arguments: str) -> str:
+    options = [*(["--project-name", project.name] if project.name else []), "--project-directory", project.folder]
+    options += [reference for file in project.env_files for reference in ("--env-file", file)]
+    options += [reference for file in existing_files(project) or project.files for reference in ("--file", file)]
+    argv = ("docker", "compose", *options, *arguments)
+    return run(argv, environment=os.environ, cwd=Path(project.folder), timeout=_SECONDS).stdout

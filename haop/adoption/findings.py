@@ -1,0 +1,172 @@
+"""Findings about what an owner has done to an adopted service, or to its Compose files.
+
+A note has its advice in the message: with a hint it would change the exit code of `haop status --strict`.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+from haop.adoption import override, renamed
+from haop.adoption.container import connect_client
+from haop.adoption.record import Override, Record
+from haop.cluster import Cluster
+from haop.docker.containers import GUEST
+from haop.docker.registry import tag_of
+from haop.endpoint.config import PrimaryEndpoint
+from haop.errors import HaopError
+from haop.guard import application_stack
+from haop.model.config.spec import node_image
+from haop.model.finding import Finding, Severity
+from haop.model.service import State
+from haop.model.status import ClusterStatus
+from haop.project import STATE, applied
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
+
+_REMOVAL_SHOWN = timedelta(days=1)
+_IMAGE_CACHE = "service-image.json"
+
+
+def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """The guard has no record of the adoption, and sees only the first three."""
+    yield from _stopped(cluster, status)
+    yield from _outdated_clients(cluster)
+    for role in cluster.accounts.held_passwords:
+        yield _note(
+            "password-held",
+            f"the application's variables have another password of {role} than .env; haop uses it, and keeps it",
+        )
+    root = cluster.project.root
+    if not ((state := Record.read(root)) and state.override and state.done):
+        return
+    if renamed.has_moved(state.override, root):
+        yield Finding(
+            code="folder-moved",
+            severity=Severity.WARNING if state.taken.volume.startswith("/") else Severity.INFO,
+            message=f"the application's folder is no longer {state.override.project.folder}; to follow it: haop up",
+        )
+        return
+    with connect_client() as docker:
+        yield from _replaced(state.override, docker.of_service(state.override))
+        yield from _data_kept(state, docker.volume_created(_placeholder(state.override)))
+    yield from _other_image(cluster, state, state.override)
+
+
+def has_outdated_clients(cluster: Cluster) -> bool:
+    """Whether psql and pg_dump in the service are of another major version than the nodes."""
+    found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
+    return bool(found and _major(found) not in {None, str(cluster.project.spec.postgres)})
+
+
+def note_placeholder(root: Path, state: Record) -> Record:
+    """Record the present volume that stands in for the data: `docker compose down --volumes` deletes it."""
+    assert state.override
+    with connect_client() as docker:
+        created = docker.volume_created(_placeholder(state.override))
+    return replace(state, placeholder=created).save(root) if created and created != state.placeholder else state
+
+
+def _placeholder(lines: Override) -> str:
+    return f"{lines.project.name}_haop-empty"
+
+
+def _note(code: str, message: str) -> Finding:
+    return Finding(code=code, severity=Severity.INFO, message=message)
+
+
+def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    if not application_stack.stopped_at(cluster.project):
+        return
+    if not any(node.service.put_back for node in status.nodes):
+        yield _note(
+            "stopped-with-stack", "the nodes were stopped with your stack; to start: docker compose up --detach"
+        )
+    for name in cluster.project.spec.adopted:
+        if status.node(name).service.state is State.STOPPED and (
+            why := application_stack.why_incomplete(cluster, name)
+        ):
+            yield Finding(
+                code="volume-incomplete",
+                severity=Severity.WARNING,
+                node=name,
+                message=f"the adopted volume is incomplete, and a copy of it may lack commits: {why}",
+                hint="haop up; then stop your stack again",
+            )
+
+
+def _outdated_clients(cluster: Cluster) -> Iterator[Finding]:
+    if has_outdated_clients(cluster):
+        service = cluster.project.spec.sidecars[PrimaryEndpoint.name].guest_of
+        yield Finding(
+            code="clients-outdated",
+            severity=Severity.WARNING,
+            message=f"pg_dump in {service} is not of PostgreSQL {cluster.project.spec.postgres}, so dumps may fail",
+            hint=f"haop up; or in the folder of your Compose file: docker compose up --detach {service}",
+        )
+
+
+def _major(container: Mapping[str, Any]) -> str | None:
+    return dict(entry.partition("=")[::2] for entry in container["Config"]["Env"] or ()).get("PG_MAJOR")
+
+
+def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[Finding]:
+    file, service = Path(lines.file).name, lines.service
+    missing = "" if override.is_written(lines) else f"haop's lines are missing in {file}"
+    if container and GUEST not in container["Labels"]:
+        started = f"{service} was started from the image {container['Image']}, and does not lead to the cluster"
+        yield Finding(
+            code="service-replaced",
+            severity=Severity.ERROR,
+            message=f"{missing or f'Compose was run without {file}'}: {started}; the cluster's data are unchanged",
+            hint=f"write them again: haop adopt {service}" if missing else f"docker compose up --detach {service}",
+        )
+    elif missing:
+        yield _note("lines-missing", f"{missing}; before the next docker compose up, run: haop adopt {service}")
+
+
+def _data_kept(state: Record, created: str | None) -> Iterator[Finding]:
+    if state.placeholder in {"", created}:
+        return
+    if not created or SYSTEM_CLOCK.now() - datetime.fromisoformat(created) < _REMOVAL_SHOWN:
+        yield _note(
+            "data-kept",
+            "docker compose down --volumes has deleted no data of the database; for an empty one: haop adopt --afresh",
+        )
+
+
+def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[Finding]:
+    spec, image = cluster.project.spec, _declared_image(cluster.project.root, lines)
+    if not image or image in {state.image, node_image(spec)} or tag_of(image) == tag_of(node_image(spec)):
+        return
+    named = re.search(r"(?:^|pg)(\d\d)(?!\d)", (tag_of(image) or "").rpartition(":")[2])
+    major = int(named[1]) if named else spec.postgres
+    if major < spec.postgres or (
+        major == spec.postgres and not state.image
+    ):  # upgraded; or adopted by an earlier release
+        return
+    yield _note(
+        "image-changed",
+        f"your Compose file has the image {image} for {lines.service}, but the nodes keep theirs; to change that: "
+        f"haop upgrade {f'--to {major} ' if major != spec.postgres else ''}--image {image}",
+    )
+
+
+def _declared_image(root: Path, lines: Override) -> str | None:
+    """The image of the service without haop's lines. Compose is asked only after a change of its files."""
+    project, cache = lines.project, root / STATE / _IMAGE_CACHE
+    with suppress(HaopError, OSError, ValueError, KeyError):
+        paths = (*project.files, *(project.env_files or [f"{project.folder}/.env"]))
+        version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
+        known = json.loads(cache.read_bytes()) if cache.exists() else {}
+        if known.get("files") != version:
+            own = override.service_without_lines(lines, root / STATE)
+            known = {"files": version, "image": None if "build" in own else own.get("image")}
+            state_file.replace(cache, json.dumps(known), durable=False)
+        return str(known["image"]) if known["image"] else None
+    return None

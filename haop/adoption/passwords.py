@@ -1,0 +1,129 @@
+"""The passwords of an adopted application. Its own variables decide them; otherwise `.env` does.
+
+haop never writes such a password into `.env`, which is the operator's. It keeps it among its records.
+"""
+
+import json
+import re
+import secrets
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from urllib.parse import unquote
+
+from haop.adoption import application
+from haop.adoption.container import connect_client
+from haop.adoption.record import Record
+from haop.cluster import Cluster
+from haop.endpoint.config import PrimaryEndpoint
+from haop.errors import ConnectionFailed, HaopError
+from haop.model.authentication import ADMIN, ADMIN_KEY
+from haop.model.service import State
+from haop.model.settings import SUPERUSER
+from haop.postgres import replication, roles
+from haop.postgres.connection import connected
+from haop.project import ENV
+from haop.project.audit import record
+from haop.project.records import HELD_PASSWORDS
+from haop.system import state_file
+from haop.upgrade import databases
+
+# A password in a URL, or in a connection string of libpq, JDBC or .NET.
+_EMBEDDED = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
+# Such a variable may have the same text as a weak password, which could then never be changed.
+_NO_PASSWORD = re.compile(r"(?i).*(user|name|db|database|host|hostname)")
+_SECRET_BYTES = 4096
+
+
+def candidates(values: Iterable[str]) -> Iterator[str]:
+    """The values of variables, and the passwords within them."""
+    for value in values:
+        yield value
+        yield from _embedded(value)
+
+
+def _embedded(value: str) -> Iterator[str]:
+    for embedded in (found[1] for pattern in _EMBEDDED if (found := pattern.search(value))):
+        yield from (embedded, unquote(embedded))
+
+
+def of_stack(cluster: Cluster) -> list[str]:
+    """What may be a password in the containers of the application's project, or in its Compose files."""
+    state, variables = Record.read(cluster.project.root), []
+    endpoint = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
+    if endpoint:
+        with connect_client() as docker:
+            variables += docker.variables(endpoint)
+    if state and state.override:
+        with suppress(HaopError, OSError):
+            found = application.configuration(state.override.project)
+            variables += [pair for each in found["services"].values() for pair in each.get("environment", {}).items()]
+            variables += [("", _read(each["file"])) for each in found.get("secrets", {}).values() if "file" in each]
+    possible = (
+        each
+        for name, value in variables
+        if value and not name.startswith("HAOP_")
+        for each in (_embedded(value) if _NO_PASSWORD.fullmatch(name) else candidates([value]))
+    )
+    return [*dict.fromkeys(possible)]
+
+
+def _read(path: str) -> str:
+    with suppress(OSError), Path(path).open(encoding="utf-8", errors="replace") as file:
+        return file.read(_SECRET_BYTES).rstrip("\n")
+    return ""
+
+
+def follow(cluster: Cluster, *, may_set: bool) -> None:
+    """Note the passwords that the application holds. With `may_set`, reset one that nobody holds."""
+    spec, of_env = cluster.project.spec, {cluster.project.spec.owner: cluster.secrets.database_password}
+    if cluster.secrets.admin_user != SUPERUSER:
+        of_env[SUPERUSER] = cluster.secrets.postgres_password
+    elif spec.owner == SUPERUSER:
+        return  # haop logs in with that password
+    with databases.primary(cluster) as link:
+        stored, before = roles.verifiers(link, of_env), cluster.accounts.held_passwords
+        wanted = {role: of_env[role] for role in stored}
+        if differing := [role for role in stored if not roles.matches(stored[role], role, of_env[role])]:
+            held = of_stack(cluster)
+            for role in differing:
+                fallback = before[role] if role in before and (before[role] in held or not may_set) else of_env[role]
+                wanted[role] = next((each for each in held if roles.matches(stored[role], role, each)), fallback)
+        _remember(cluster, {role: password for role, password in wanted.items() if password != of_env[role]})
+        if may_set and (changed := roles.ensure_passwords(link, wanted)):
+            record(cluster.project, "change passwords", ", ".join(changed))
+
+
+def _remember(cluster: Cluster, passwords: Mapping[str, str]) -> None:
+    if passwords != cluster.accounts.held_passwords:
+        path = cluster.project.records / HELD_PASSWORDS
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        state_file.replace(path, json.dumps(passwords), mode=0o600)
+
+
+def add_own_superuser(cluster: Cluster, state: Record) -> bool:
+    """An earlier release logs in as postgres, even if that role is the application's. True: `.env` changed."""
+    if cluster.secrets.admin_user == ADMIN or not state.done or any(account.made for account in state.accounts):
+        return False
+    names = (node.name for node in cluster.project.spec.nodes)
+    running = [name for name in names if cluster.runtime.state(name).state is State.RUNNING]
+    own = secrets.token_urlsafe(24)
+
+    def create(password: str) -> bool:
+        login = replace(cluster.accounts.admin, password=password)
+        for node in running:
+            with suppress(ConnectionFailed), connected(cluster.runtime.endpoint(node), login) as link:
+                if not replication.in_recovery(link):
+                    link.execute("SET synchronous_commit = local")
+                    roles.ensure_superuser(link, ADMIN, own)
+                    return True
+        return False
+
+    if not running or not (create(cluster.secrets.postgres_password) or any(map(create, of_stack(cluster)))):
+        return False
+    path = cluster.project.root / ENV
+    text = path.read_bytes()
+    state_file.replace(path, text + b"\n" * (not text.endswith(b"\n")) + f"{ADMIN_KEY}={own}\n".encode(), mode=0o600)
+    record(cluster.project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
+    return True

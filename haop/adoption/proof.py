@@ -1,0 +1,181 @@
+"""The adoption proves itself from the application's network.
+
+It tries a throwaway node before anything stops, and the real one while the clients wait.
+"""
+
+import json
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from haop.adoption import application, override
+from haop.adoption.record import Record
+from haop.cluster import Cluster
+from haop.docker import helpers
+from haop.docker.containers import Containers
+from haop.docker.files import packed
+from haop.endpoint.config import INNER_PORT, PrimaryEndpoint
+from haop.errors import DeadlineExceeded, HaopError
+from haop.model.config.endpoint import PRIMARY_NAME
+from haop.model.config.sections import OWN_PARAMETERS
+from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.text import one_line, shortened
+from haop.postgres.connection import Login
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import wait_until
+
+_ENDPOINT = PrimaryEndpoint.name
+_ROOT = PurePosixPath("/")
+_START_SECONDS, _ROUTE_SECONDS = 600.0, 15.0
+_HOLD_SECONDS = 60  # then the endpoint admits all clients, even if haop has died
+_WRITE = "SELECT FROM txid_current();"  # a standby refuses it
+# They follow from the node's paths, its certificate and the connection.
+_OF_THE_NODE = re.compile(r"ssl.*|unix_socket_.*|tcp_.*|log_(directory|filename)|max_stack_depth|wal_log_hints|.*_type")
+
+
+class Failed(HaopError):
+    """A client does not get what it had."""
+
+
+@dataclass(frozen=True, slots=True)
+class Client:
+    """A container with psql on the application's network."""
+
+    containers: Containers
+    id: str
+    address: str
+    port: int  # of the endpoint
+
+    def ask(self, host: str, login: Login, statement: str) -> str:
+        """The output of psql, with libpq's defaults. Raises `Failed`, with its error."""
+        variables = {"PGHOST": host, "PGPORT": str(self.port), "PGUSER": login.user, "PGDATABASE": login.database}
+        variables |= {"PGPASSWORD": login.password, "PGCONNECT_TIMEOUT": "5"}
+        argv = ("psql", "-XAtqw", "-v", "ON_ERROR_STOP=1", "-c", statement)
+        done = helpers.run_in(self.containers, self.id, argv, variables)
+        if done.code:
+            reason = " ".join(done.err.split()).removeprefix("psql: error: ")
+            raise Failed(f"{login.user} cannot use {host}: {shortened(one_line(reason))}")
+        return done.out.strip()
+
+
+@contextmanager
+def client(cluster: Cluster, state: Record) -> Iterator[Client]:
+    spec, containers = cluster.project.spec, cluster.runtime.containers(_ENDPOINT)
+    network = override.network(state.override) if state.override else spec.name
+    with helpers.idle(containers, node_image(spec), "adopt-client", network) as (container, address):
+        yield Client(containers, container, address, state.override.port if state.override else INNER_PORT)
+
+
+def rehearse(cluster: Cluster, state: Record) -> None:
+    """Start a node on throwaway data, and the real endpoint beside the old service, and connect through it.
+
+    Raises:
+        HaopError: with the cause.
+    """
+    spec, runtime, secrets = cluster.project.spec, cluster.runtime, cluster.secrets
+    node, services = spec.nodes[1].name, cluster.services()
+    containers = runtime.containers(node)
+    with ExitStack() as cleanup:
+        cleanup.callback(containers.remove, node)  # its data are in the container itself
+        containers.files.put(node, _ROOT, packed({PurePosixPath("haop-rehearsal"): ""}))
+        runtime.start(services[node])
+        if state.override:
+            host = f"{spec.name}-adopt-rehearsal"
+            cleanup.callback(helpers.remove, containers, host)
+            helpers.remove(containers, host)  # of a haop that was killed
+            application.run_beside(state.override, host, cluster.project.state)
+        else:
+            host = PRIMARY_NAME
+            cleanup.callback(containers.remove, _ENDPOINT)
+            runtime.start(services[_ENDPOINT])
+        asking = cleanup.enter_context(client(cluster, state))
+        login = Login(user=secrets.monitor_user, password=secrets.monitor_password)
+        endpoint = host if state.override else containers.id(_ENDPOINT)
+        _await_answer(cluster, node, endpoint, lambda: asking.ask(host, login, _WRITE))
+
+
+def hold_clients(asking: Client) -> float:
+    """Let the endpoint, before its start, admit only this client. Returns the Unix time until which it does."""
+    deadline, containers = int(SYSTEM_CLOCK.now().timestamp()) + _HOLD_SECONDS, asking.containers
+    containers.inspect(_ENDPOINT)
+    containers.files.put(_ENDPOINT, _ROOT, packed({PurePosixPath("haop-admit"): f"{asking.address} {deadline}\n"}))
+    return deadline
+
+
+def admit_clients(cluster: Cluster) -> None:
+    cluster.runtime.run_script(cluster.sidecar(_ENDPOINT), "admit")
+
+
+def verify(cluster: Cluster, state: Record, asking: Client, before: Mapping[str, str | None]) -> None:
+    """Connect as the application does, and compare the session's settings with those that the old server gave it.
+
+    Raises:
+        Failed: with the cause.
+    """
+    spec = cluster.project.spec
+    host = state.override.service if state.override else PRIMARY_NAME
+    login, statement = cluster.accounts.application, _WRITE + settings_query(spec)
+    endpoint = asking.containers.id(_ENDPOINT)
+    after = json.loads(_await_answer(cluster, "db1", endpoint, lambda: asking.ask(host, login, statement)))
+    needed = {*re.findall(r"(?m)^([\w.]+) =", cluster.settings())} - spec.parameters.keys()
+    if differences := changed_settings(before, after, needed):
+        raise Failed(f"the application would get other settings: {'; '.join(differences)}")
+
+
+def settings_query(spec: ClusterSpec) -> str:
+    """A session's settings as JSON; pg_settings leaves out those that no loaded library knows."""
+    custom = ",".join(name for name in spec.parameters if "." in name)  # letters, digits, dots and underscores
+    return f"""SELECT pg_catalog.json_object_agg(name, setting) FROM (
+        SELECT pg_catalog.lower(name) AS name, setting FROM pg_catalog.pg_settings WHERE context <> 'internal'
+        UNION ALL SELECT name, pg_catalog.current_setting(name, true)
+        FROM pg_catalog.unnest('{{{custom}}}'::text[]) AS name
+    ) AS settings"""  # noqa: S608 - see above
+
+
+def changed_settings(
+    before: Mapping[str, str | None], after: Mapping[str, str | None], needed: Collection[str]
+) -> list[str]:
+    """The differences, except in the settings that replication and haop need. Values may be secret.
+
+    >>> changed_settings({"timezone": "Asia/Tokyo", "port": "5433"}, {"timezone": "GMT", "port": "5432"}, ())
+    ['timezone']
+    """
+    compared = (
+        name for name in before if not (name in OWN_PARAMETERS or name in needed or _OF_THE_NODE.fullmatch(name))
+    )
+    return [name for name in compared if before[name] != after.get(name)]
+
+
+def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], str]) -> str:
+    """Ask until the endpoint in that container answers: as long as the node starts, and then for some seconds."""
+    containers, failures = cluster.runtime.containers(node), []
+
+    def answer() -> tuple[str] | None:
+        try:
+            return (ask(),)
+        except Failed as error:
+            failures.append(error.message)
+            return None
+
+    def has_started() -> bool:
+        found = containers.inspect(node)
+        if not found or found["RestartCount"] or not found["State"]["Running"]:
+            raise Failed(f"{node} does not start: {_last_lines(containers, containers.id(node))}")
+        with suppress(HaopError):
+            containers.execute(node, "pg_isready", "--quiet", "--host", "127.0.0.1")
+            return True
+        return False
+
+    try:
+        wait_until(has_started, deadline=_START_SECONDS, pause=0.05, waiting_for=f"{node} to start")
+        return wait_until(answer, deadline=_ROUTE_SECONDS, pause=0.1, waiting_for="the endpoint")[0]
+    except DeadlineExceeded as error:
+        if not failures:
+            raise Failed(error.message) from None
+        raise Failed(f"{failures[-1]}; the endpoint's log has: {_last_lines(containers, endpoint)}") from None
+
+
+def _last_lines(containers: Containers, container: str) -> str:
+    return shortened(" / ".join(helpers.last_lines(containers, container)), 600) or "nothing"

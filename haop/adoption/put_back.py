@@ -1,0 +1,106 @@
+"""`haop adopt --use-files` and `--discard-files`: the decision on files that were put into the volume."""
+
+from haop.backup import repository
+from haop.backup import upgrade as backups
+from haop.backup.config import Archive
+from haop.backup.restore import restorable
+from haop.backup.service import BackupService
+from haop.cluster import Cluster, adopted_volume
+from haop.engines.base import ignore_event
+from haop.errors import HaopError, NoPrimary, Refused
+from haop.guard import process
+from haop.model.server import Role
+from haop.operations import down, failover, render, status, up
+from haop.project.audit import audited
+from haop.system.progress import Progress
+
+
+def find(cluster: Cluster, progress: Progress) -> str:
+    """The node with such files.
+
+    Raises:
+        Refused: there is none.
+    """
+    if not cluster.project.spec.adopted:
+        raise Refused(f"the cluster in {cluster.project.root} was not made by haop adopt")
+    if not (node := adopted_volume.put_back(cluster)) and not cluster.runtime.containers("db1").inspect("db1"):
+        render.refresh(cluster)  # after `haop down`
+        cluster.runtime.create(cluster.services(), progress.step)
+        node = adopted_volume.put_back(cluster)
+    if not node:
+        raise Refused("no other files were put into the adopted volume", hint="see the cluster: haop status")
+    return node
+
+
+def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessment, str | None]:
+    """Make these files the cluster's data. Returns its state, and how to delete the data that it had.
+
+    Raises:
+        HaopError: they cannot be recovered; the other nodes are unchanged.
+    """
+    spec, runtime = cluster.project.spec, cluster.runtime
+    others = _others_with_data(cluster, node)
+    with audited(cluster.project, "adopt --use-files", node=node):
+        runtime.stop(node)
+        with progress.step(f"recover the files in the volume of {node}"):
+            highest, note = _history(cluster)
+            try:
+                adopted_volume.run(cluster, node, "use", str(highest), note)
+            except HaopError as error:
+                hint = "put another copy there, then: haop adopt --use-files; or: haop adopt --discard-files"
+                raise HaopError(error.message, hint=hint) from error
+        with progress.step("stop the other nodes, and keep their data"):
+            for name in down.stop_order(cluster, others):
+                if name in others:
+                    cluster.engine.stop(name)
+            restorable(cluster).activate_restored_data(node, node)
+            kept = adopted_volume.run(cluster, others[0], "set-aside") if others else ""
+        assessment = _start(cluster, progress)
+        if Archive.name in spec.sidecars:
+            backups.take_first_backup(cluster, progress)
+            assessment = status.observe(cluster)
+    return assessment, f"docker exec {spec.name}-{others[0]}-1 rm -rf {kept}" if kept else None
+
+
+def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessment:
+    """Delete these files, and go on with the data of the other nodes.
+
+    Raises:
+        Refused: no other node has data.
+    """
+    if not _others_with_data(cluster, node):
+        raise Refused("no other node has data: these files are the only ones", hint="haop adopt --use-files")
+    with audited(cluster.project, "adopt --discard-files", node=node):
+        cluster.runtime.stop(node)
+        with progress.step(f"delete the files in the volume of {node}"):
+            adopted_volume.run(cluster, node, "discard")
+        try:
+            return _start(cluster, progress)
+        except NoPrimary:  # that node was the primary
+            with progress.step("promote a standby"):
+                failover.execute(cluster, None, ignore_event)
+        return up.up(cluster, progress)
+
+
+def _others_with_data(cluster: Cluster, node: str) -> list[str]:
+    """The primary first."""
+    roles = {each.name: cluster.engine.role_on_disk(each.name) for each in cluster.project.spec.nodes}
+    return sorted((name for name in roles if name != node and roles[name]), key=lambda n: roles[n] is not Role.PRIMARY)
+
+
+def _history(cluster: Cluster) -> tuple[int, str]:
+    """The highest timeline so far, and the note with which the archive takes the next one for a restore."""
+    operations = cluster.engine.guard_operations
+    assert operations
+    highest = operations.highest_timeline()
+    if Archive.name not in cluster.project.spec.sidecars:
+        return highest, ""
+    service = BackupService.of(cluster, running=False)
+    cluster.runtime.start(service.service)
+    found = service.read(nowait=True)
+    return max(highest, found.highest), repository.note(found.history, found.last_segment[0], found.history.writer)
+
+
+def _start(cluster: Cluster, progress: Progress) -> status.Assessment:
+    process.stop(cluster.project)  # its container may have mounted the folder that was replaced
+    return up.up(cluster, progress)

@@ -1,0 +1,98 @@
+"""Follows a rename of the application's folder, or of haop's folder in it."""
+
+import json
+import os
+import re
+import stat
+from dataclasses import replace
+from pathlib import Path
+
+from haop.adoption import application, override
+from haop.adoption.record import Override, Record
+from haop.cluster import Cluster
+from haop.errors import HaopError, Refused
+from haop.project import CONFIG, STATE, config_file
+from haop.system import state_file
+from haop.system.progress import Progress
+
+
+def has_moved(lines: Override, root: Path) -> bool:
+    """Whether the application's folder has another path; not if this is a copy of it."""
+    here = replace(lines, file=_moved(lines.file, lines.project.folder, str(root.parent)))
+    return not Path(lines.project.folder, root.name, CONFIG).exists() and here != lines and override.is_written(here)
+
+
+def require_in_place(lines: Override, root: Path) -> None:
+    """Raise `Refused` if the application's folder has moved: Compose may take it for another project."""
+    if Path(lines.project.folder).resolve() != root.parent:
+        hint = "follow it: haop up" if has_moved(lines, root) else "run it there, or give the folder its former name"
+        raise Refused(f"the Compose project was adopted in {lines.project.folder}", hint=hint)
+
+
+def follow(cluster: Cluster, state: Record, progress: Progress) -> bool:
+    """Write the new paths and the project's new name. Returns whether `haop.toml` has changed; idempotent."""
+    root, lines = cluster.project.root, state.override
+    assert lines
+    if not has_moved(lines, root):
+        _follow_own_folder(root, state)
+        return False
+    old, new = lines.project.folder, str(root.parent)
+    with progress.step(f"follow the folder from {old} to {new}"):
+        project = replace(
+            lines.project,
+            folder=new,
+            files=[_moved(file, old, new) for file in lines.project.files],
+            env_files=[_moved(file, old, new) for file in lines.project.env_files],
+        )
+        if project.name == re.sub(r"[^a-z0-9_-]", "", Path(old).name.lower()).lstrip("_-"):
+            try:
+                project = replace(project, name=application.default_name(project))
+            except HaopError as error:
+                hint = "set the variables that `docker compose config` needs in this shell"
+                raise Refused(f"Compose cannot read the files in {new}: {error.message}", hint=hint) from error
+        _remove_containers_with_mounts_in(cluster, old)
+        text = config_file.read(cluster.project).replace(_opening(old), _opening(new))
+        for network in cluster.project.spec.compose.networks:
+            successor = re.sub(f"^{lines.project.name}_", f"{project.name}_", network)
+            text = text.replace(f'"{network}"', f'"{successor}"')
+        path = (root / CONFIG).resolve()
+        state_file.replace(path, text.encode(), mode=stat.S_IMODE(path.stat().st_mode))
+        moved = replace(lines, project=project, file=_moved(lines.file, old, new), copy=_copy(lines, root))
+        taken = replace(state.taken, volume=_moved(state.taken.volume, old, new))
+        placeholder = state.placeholder if project.name == lines.project.name else ""
+        replace(state, override=override.rewrite(moved, root), taken=taken, placeholder=placeholder).save(root)
+    return True
+
+
+def _follow_own_folder(root: Path, state: Record) -> None:
+    lines = state.override
+    if lines and (named := override.named_folder(lines)) and not (named / CONFIG).exists():
+        replace(state, override=override.rewrite(replace(lines, copy=_copy(lines, root)), root)).save(root)
+
+
+def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
+    """Docker could neither start such a container again nor read its files. The guard's is replaced by `haop up`."""
+    spec = cluster.project.spec
+    for name in (*spec.sidecars.keys() - spec.guests, *(node.name for node in spec.nodes)):
+        containers = cluster.runtime.containers(name)
+        found = containers.inspect(name)
+        if found and any(mount["Type"] == "bind" and _is_in(mount["Source"], folder) for mount in found["Mounts"]):
+            cluster.runtime.stop(name)
+            containers.remove(name)
+
+
+def _opening(folder: str) -> str:
+    """How a string of TOML begins that is a path in this folder."""
+    return json.dumps(f"{folder}/", ensure_ascii=False)[:-1]
+
+
+def _copy(lines: Override, root: Path) -> str | None:
+    return lines.copy and str(root / STATE / Path(lines.copy).name)
+
+
+def _is_in(path: str, folder: str) -> bool:
+    return Path(path).is_relative_to(folder)
+
+
+def _moved(path: str, old: str, new: str) -> str:
+    return str(Path(new, os.path.relpath(path, old))) if _is_in(path, old) else path

@@ -1,0 +1,33 @@
+"""Replaces the container of an adopted service where the old one cannot work any more."""
+
+from contextlib import suppress
+
+from haop.adoption import application, findings, override
+from haop.adoption.container import connect_client
+from haop.adoption.record import Record
+from haop.cluster import Cluster
+from haop.docker.containers import ADOPTED
+from haop.endpoint.config import PrimaryEndpoint
+from haop.endpoint.feature import FEATURE as ENDPOINT
+from haop.errors import HaopError
+from haop.system.progress import Progress
+
+
+def renew(cluster: Cluster, progress: Progress) -> None:
+    """After a major upgrade its pg_dump is too old; after a rename it has the former name of its project."""
+    root = cluster.project.root
+    state = Record.read(root)
+    if not (state and state.done and (lines := state.override) and override.is_written(lines)):
+        return
+    with connect_client() as docker:
+        found = docker.of_service(lines)
+    is_renamed = found and found["Labels"].get(ADOPTED) not in {None, lines.project.name}
+    if is_renamed or findings.has_outdated_clients(cluster):
+        with progress.step(f"replace the container of {lines.service}"):
+            ENDPOINT.stop(cluster)
+            application.start(lines.project, lines.service)
+            with suppress(HaopError):
+                cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new one
+            ENDPOINT.after_up(cluster, progress)
+    if not state.placeholder:
+        findings.note_placeholder(root, state)

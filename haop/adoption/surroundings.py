@@ -1,0 +1,124 @@
+"""What the old server could reach, for the nodes: mounts, networks, names, variables; and its limits. Pure."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import PurePosixPath
+from typing import Any
+
+from haop.adoption import service_keys
+from haop.adoption.record import AdoptedVolume, Mount, OldContainer, OldServer, Remark, applicable
+from haop.adoption.service_keys import Fate
+from haop.model.config.sections import SERVER_ENV, SURROUNDINGS, ComposeSpec
+
+# Mounts that are read only when a database is initialised, whose settings are carried over, or that serve the clients.
+_UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql", "/var/run/postgresql", "/run/postgresql")
+_OF_NODES = ("/var/lib/postgresql", "/var/lib/haop", "/etc/haop", "/run/haop", "/dev/shm")  # noqa: S108 - a mount point
+_DEFAULT_SHM_BYTES = 2**28
+# Values that python-dotenv and Compose both read from .env, between single quotes.
+VALID_IN_ENV = re.compile(r"[^\x00-\x1f]*[^\\\x00-\x1f]")
+
+
+def of_nodes(compose: ComposeSpec, old: OldContainer, server: OldServer, taken: AdoptedVolume) -> ComposeSpec:
+    """The table `[compose]`, with what the old container had."""
+    return replace(
+        compose,
+        memory=f"{old.memory >> 20}m" if old.memory else None,
+        cpus=old.cpus or None,
+        shm_size=f"{max(old.shm_size, _DEFAULT_SHM_BYTES) >> 20}m",
+        volumes=tuple(_entry(mount) for mount in _other_mounts(old, server, taken) if _is_carried(mount, taken)),
+        # A node on the application's network keeps `docker compose down` from removing it.
+        networks=tuple(old.networks) if server.connects_out else (),
+        extra_hosts=old.extra_hosts,
+        dns=old.dns,
+        dns_search=old.dns_search,
+    )
+
+
+def variables(old: OldContainer) -> dict[str, str]:
+    """The keys of `.env` with the server's variables, which may be secret."""
+    found = service_keys.of_servers(old.own_environment).items()
+    return {SERVER_ENV + name: value for name, value in found if _is_storable(name, value)}
+
+
+def remarks(
+    old: OldContainer, server: OldServer, compose: ComposeSpec, taken: AdoptedVolume, config: Mapping[str, Any]
+) -> list[Remark]:
+    """What the nodes get, and what not; `config` is the Compose service, if it is adopted in place."""
+    left = [mount.at for mount in _other_mounts(old, server, taken) if not _is_carried(mount, taken)]
+    own = service_keys.of_servers(old.own_environment)
+    lost = [name for name, value in own.items() if value and not _is_storable(name, value)]
+    limits = [f"memory {compose.memory}" if old.memory else "", f"cpus {old.cpus:g}" if old.cpus else ""]
+    limits += [f"shm_size {compose.shm_size}" if old.shm_size > _DEFAULT_SHM_BYTES else ""]
+    carried = [f"{key} {', '.join(getattr(compose, key))}" for key in SURROUNDINGS if getattr(compose, key)]
+    named = service_keys.with_fate(config, Fate.NAMED)
+    other_ports = sorted(old.published.keys() - {server.port})
+    return applicable(
+        (any(limits), "limits", f"each node gets its limits: {', '.join(filter(None, limits))}", None),
+        (bool(carried), "surroundings", f"each node gets its {'; '.join(carried)}", "see [compose] in haop.toml"),
+        (
+            bool(variables(old)),
+            "variables",
+            f"each server gets its variables {', '.join(key.removeprefix(SERVER_ENV) for key in variables(old))}",
+            f"they are the keys {SERVER_ENV}* of haop's .env",
+        ),
+        (bool(lost), "variables-left", f"the servers do not get these variables: {', '.join(lost)}", None),
+        (
+            bool(left),
+            "mounts",
+            f"the nodes do not get these mounts: {', '.join(left)}",
+            "check whether archive_command or another setting needs them",
+        ),
+        (bool(named), "service-keys", f"the nodes do not get these keys of the service: {', '.join(named)}", None),
+        (
+            bool(old.neighbours and old.networks and not compose.networks),
+            "own-network",
+            "the nodes have a network of their own: a server cannot connect to your other services",
+            f"before you use postgres_fdw or dblink, set under [compose] in haop.toml: networks = {_list(old)}",
+        ),
+        (
+            bool(old.networks) and all(old.networks.values()),
+            "not-internal",
+            "its networks are internal, but the nodes can connect to other machines, and have ports on 127.0.0.1",
+            None,
+        ),
+        (
+            bool(other_ports),
+            "other-ports",
+            f"nothing listens on its other ports afterwards: {', '.join(map(str, other_ports))}",
+            None,
+        ),
+    )
+
+
+def _list(old: OldContainer) -> str:
+    return str(list(old.networks)).replace("'", '"')
+
+
+def _other_mounts(old: OldContainer, server: OldServer, taken: AdoptedVolume) -> list[Mount]:
+    return [
+        mount
+        for mount in old.mounts
+        if mount.at != taken.mount
+        and not (mount.anonymous and mount.at.startswith(_OF_NODES))  # the image declares it
+        and not _is_below(mount.at, *_UNUSED)
+        and not (mount.at.endswith(".conf") and _is_below(mount.at, server.data))
+    ]
+
+
+def _is_carried(mount: Mount, taken: AdoptedVolume) -> bool:
+    is_taken = _is_below(mount.source, taken.volume) or _is_below(mount.at, *_OF_NODES)
+    is_valid = re.fullmatch(SURROUNDINGS["volumes"][0], _entry(mount))
+    return bool(is_valid) and not (is_taken or mount.anonymous or mount.source.endswith("docker.sock"))
+
+
+def _entry(mount: Mount) -> str:
+    return f"{mount.source}:{mount.at}{':ro' if mount.read_only else ''}"
+
+
+def _is_below(path: str, *folders: str) -> bool:
+    return any(PurePosixPath(path).is_relative_to(folder) for folder in folders)
+
+
+def _is_storable(name: str, value: str) -> bool:
+    return name.isascii() and name.isidentifier() and bool(VALID_IN_ENV.fullmatch(value))

@@ -1,0 +1,93 @@
+"""adopt --use-files, --discard-files and --afresh: replace the data of an adopted cluster."""
+
+from typing import TYPE_CHECKING
+
+import typer
+
+from haop.cli.options import confirm, confirm_name, open_cluster
+from haop.errors import HaopError
+
+if TYPE_CHECKING:
+    from haop.cluster import Cluster
+    from haop.operations.status import Assessment
+
+
+def run(ctx: typer.Context, action: str, *, dry_run: bool, yes: bool, as_json: bool) -> None:
+    from haop.adoption.record import require_not_interrupted
+    from haop.cli.output.console import print_json
+
+    cluster = open_cluster(ctx, changing=f"adopt {action}")
+    require_not_interrupted(cluster.project.root)
+    replace = {"--afresh": _afresh, "--use-files": _use_files, "--discard-files": _discard_files}[action]
+    replace(cluster, dry_run=dry_run, yes=yes)
+    if as_json:
+        print_json({"schema": "haop.adopt.data/1", "action": action.removeprefix("--"), "done": not dry_run})
+
+
+def report(assessment: "Assessment", done: str, way_back: str = "") -> None:
+    """Print the problems of the cluster.
+
+    Raises:
+        HaopError: the application cannot work.
+    """
+    from haop.adoption.adopt import outages
+    from haop.cli.output.console import warn
+    from haop.model.finding import Severity
+
+    failures = outages(assessment)[:1]
+    for finding in assessment.findings:
+        if finding.severity is not Severity.INFO and finding not in failures:
+            warn(finding.message, finding.hint)
+    if failures:
+        raise HaopError(f"{done}, but {failures[0].message}", hint=f"{failures[0].hint}{way_back}")
+
+
+def _afresh(cluster: "Cluster", *, dry_run: bool, yes: bool) -> None:
+    from haop.adoption import afresh
+    from haop.cli.output.console import Steps
+
+    state, service, names = afresh.plan(cluster)
+    _say(f"plan: delete all data in the databases {', '.join(names)}, and the roles that you have added")
+    _say(f"then create the database {service.database}, and run the service's init scripts")
+    if dry_run:
+        return
+    if not yes:
+        confirm_name("This deletes the application's data.", cluster.project.spec.name)
+    report(afresh.execute(cluster, state, service, Steps()), "the database is empty")
+    _say("the database is empty; restart your application")
+
+
+def _use_files(cluster: "Cluster", *, dry_run: bool, yes: bool) -> None:
+    from haop.adoption import put_back
+    from haop.cli.output.console import Steps
+
+    node = put_back.find(cluster, Steps())
+    _say(f"plan: go on from the files in {cluster.project.spec.adopted[node]}, and clone the other nodes from them")
+    _say("what was written after they were copied is no longer in the database; another node keeps it in a folder")
+    if dry_run:
+        return
+    confirm("Go on from these files?", assume=yes)
+    assessment, deletion = put_back.use(cluster, node, Steps())
+    if deletion:
+        _say(f"the data that the cluster had are kept; to delete them: {deletion}")
+    report(assessment, "the cluster has the data of these files")
+    _say("the cluster has the data of these files")
+
+
+def _discard_files(cluster: "Cluster", *, dry_run: bool, yes: bool) -> None:
+    from haop.adoption import put_back
+    from haop.cli.output.console import Steps
+
+    node = put_back.find(cluster, Steps())
+    _say(f"plan: delete the data in {cluster.project.spec.adopted[node]}, and go on with those of the other nodes")
+    if dry_run:
+        return
+    confirm("Delete these files?", assume=yes)
+    report(put_back.discard(cluster, node, Steps()), "the files are deleted")
+    _say("the files are deleted; the cluster goes on with its own data")
+
+
+def _say(text: str) -> None:
+    from haop.cli.output.console import ERR
+
+    ERR.print(text, soft_wrap=True)

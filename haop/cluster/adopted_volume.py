@@ -1,0 +1,38 @@
+"""Runs `adopted.sh` on the volume of a stopped node: its owner may have put other files there."""
+
+from contextlib import closing
+from dataclasses import replace
+
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.model.service import State
+from haop.model.status import put_back_error
+
+
+def run(cluster: Cluster, node: str, *arguments: str) -> str:
+    """Run a command of the script in a temporary container; returns its output."""
+    service = cluster.services()[node]
+    service = replace(
+        service, script="adopted.sh", environment={**service.environment, "HAOP_ADMIN": cluster.secrets.admin_user}
+    )
+    try:
+        with closing(cluster.runtime.run_isolated(service, arguments, lambda _: None, node=node)) as output:
+            return b"".join(output).decode(errors="replace").strip()
+    except HaopError as error:
+        raise HaopError(f"in the volume of {node}: {error.message.partition(': ')[2] or error.message}") from error
+
+
+def put_back(cluster: Cluster) -> str | None:
+    """The node whose volume has other files than it has left there; None if there is none."""
+    for node in cluster.project.spec.adopted:
+        found = cluster.runtime.state(node)
+        is_stopped = found.state in {State.STOPPED, State.ABSENT} and cluster.runtime.containers(node).inspect(node)
+        if found.put_back or (is_stopped and run(cluster, node, "examine")):
+            return node
+    return None
+
+
+def require_own_files(cluster: Cluster) -> None:
+    """Refuse before another node starts, and serves the data that the owner has replaced."""
+    if node := put_back(cluster):
+        raise put_back_error(node)

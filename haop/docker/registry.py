@@ -1,0 +1,45 @@
+"""Whether an image came from a registry, and references that have both its tag and its digest."""
+
+import docker
+from docker.utils import parse_repository_tag
+
+from haop.docker.compose import pull
+from haop.docker.engine import translate_errors
+from haop.errors import CommandFailed
+
+_DEFAULTS = ("docker.io/", "library/")  # Podman writes them, Docker does not
+
+
+def tag_of(reference: str) -> str | None:
+    """The reference without its digest; None if it names no tag.
+
+    >>> tag_of("postgres:17@sha256:01"), tag_of("host:5000/postgres@sha256:01"), tag_of("postgres")
+    ('postgres:17', None, 'postgres:latest')
+    """
+    name, has_digest, _ = reference.partition("@")
+    return name if parse_repository_tag(name)[1] else None if has_digest else f"{name}:latest"
+
+
+def published_digest(client: docker.APIClient, name: str, image: str) -> str | None:
+    """The digest of an image in the repository of `name`; None if it did not come from there, or that is unknown.
+
+    The containerd store also gives a digest to an image that was built here. Then only the registry can tell; a pull by
+    digest transfers nothing, and cannot get a stranger's image of that name.
+    """
+    repository = parse_repository_tag(name.partition("@")[0])[0]
+    with translate_errors(f"inspect the image {name}"):
+        known = client.inspect_image(image)["RepoDigests"] or ()  # type: ignore[no-untyped-call]
+        is_certain = "containerd.snapshotter" not in str(client.info().get("DriverStatus"))
+    own = (each.partition("@")[2] for each in known if _short(each.partition("@")[0]) == _short(repository))
+    if (digest := next(own, None)) and not is_certain:
+        try:
+            pull(f"{repository}@{digest}", None, lambda _: None)
+        except CommandFailed:
+            return None
+    return digest
+
+
+def _short(repository: str) -> str:
+    for prefix in _DEFAULTS:
+        repository = repository.removeprefix(prefix)
+    return repository

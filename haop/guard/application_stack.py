@@ -1,0 +1,178 @@
+"""Follows the Compose project of an adopted application: `[endpoint] stop_with_stack`, and `[compose] networks`.
+
+The guard learns from Docker's events that the endpoint's service is asked to stop. That container waits meanwhile, so
+`docker compose stop` returns when the nodes are at rest. It has no access to Docker, and tells the guard nothing.
+"""
+
+import logging
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime
+from itertools import repeat
+from pathlib import Path, PurePosixPath
+
+from haop.cluster import Cluster, adopted_volume
+from haop.endpoint.config import PrimaryEndpoint
+from haop.errors import HaopError, Refused
+from haop.model.config.sections import layout
+from haop.model.service import Request, State
+from haop.operations import down
+from haop.postgres import control, replication
+from haop.project import Project, guard_hold
+from haop.project.audit import audited
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.waiting import meanwhile, wait_until
+
+_LOG = logging.getLogger(__name__)
+_ENDPOINT = PrimaryEndpoint.name
+_INCOMPLETE = "INCOMPLETE.txt"  # in the adopted volume, until its node starts again
+_ENGINE_SECONDS = 0.4  # a shutdown of the engine signals the guard at about the same time
+_BEAT_SECONDS = 2.0  # the endpoint stops waiting after 10 s of silence
+_ACTION_SECONDS, _LAST_BYTES_SECONDS = 120.0, 10.0
+
+
+def is_followed(project: Project) -> bool:
+    spec = project.spec
+    return bool(spec.guests and (spec.stops_with_stack or spec.compose.networks))
+
+
+def stopped_at(project: Project) -> datetime | None:
+    """When the nodes were stopped with the stack; None if they have been started since."""
+    with suppress(OSError, ValueError):
+        return datetime.fromisoformat(_record(project).read_text(encoding="utf-8"))
+    return None
+
+
+def forget(project: Project) -> None:
+    _record(project).unlink(missing_ok=True)
+
+
+def why_incomplete(cluster: Cluster, node: str) -> str | None:
+    """Why the adopted volume of a stopped node may lack commits; None if nothing says so."""
+    content = cluster.runtime.containers(node).files.read(node, _note(cluster))
+    return None if content is None else content.decode(errors="replace").strip().partition("\n")[0]
+
+
+def follow(cluster: Cluster, until: threading.Event) -> None:
+    """Run until the event is set or Docker stops."""
+    from haop.docker.stop_requests import guest_requests  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+    for request in guest_requests(cluster.project.spec.name, until):
+        if request is Request.START:
+            _start(cluster)
+        elif cluster.project.spec.stops_with_stack and not until.wait(_ENGINE_SECONDS):
+            _tell(cluster, "stopping")
+            try:
+                with meanwhile(lambda: _tell(cluster, "stopping"), repeat(_BEAT_SECONDS), name="stop of the nodes"):
+                    result = _stop(cluster)
+            except (HaopError, OSError) as error:
+                result = f"nodes may still run, so a copy of the volume is not safe: {error}"
+            _LOG.info("the application's stack stops: %s", result)
+            _tell(cluster, "stopped", result)
+
+
+@contextmanager
+def _acting(project: Project) -> Iterator[None]:
+    """Take the right to move the primary, after the guard's present action.
+
+    Raises:
+        Refused: a command has it.
+    """
+    with ExitStack() as held:
+
+        def acquire() -> bool:
+            if command := guard_hold.command(project):
+                raise Refused(f"haop {command} is running")
+            return held.enter_context(guard_hold.guard_may_act(project))
+
+        wait_until(acquire, deadline=_ACTION_SECONDS, pause=0.1, waiting_for="the guard's present action")
+        yield
+
+
+def _stop(cluster: Cluster) -> str:
+    """Stop the sidecars, the primary, and the standbys once they have its WAL. Returns the result, as a sentence."""
+    project, spec = cluster.project, cluster.project.spec
+    with _acting(project), audited(project, "guard stop with stack") as outcome:
+        if not ((pause := guard_hold.paused(project)) and not pause.until):
+            guard_hold.pause(project, None, guard_hold.STOPPED)
+        state_file.replace(_record(project), SYSTEM_CLOCK.now().isoformat())
+        nodes, status = [node.name for node in spec.nodes], cluster.engine.observe()
+        possible = [each.name for each in status.primaries] or [*filter(cluster.may_be_primary, nodes)]
+        primary = possible[0] if len(possible) == 1 else None
+        complete = {primary}
+        for name in down.stop_order(cluster, nodes):
+            if name in spec.adopted and primary and name != primary and status.streams(name):
+                complete |= {name} if _has_all_wal(cluster, name, primary) else set()
+            if name in nodes:
+                cluster.engine.stop(name)
+            elif name not in spec.guests:
+                cluster.runtime.stop(name)
+        outcome.detail = "the nodes have stopped; the volume is at rest, and has every commit"
+        for name in spec.adopted.keys() - complete:
+            why = f"{name} was not following the primary{f' {primary}' if primary else ''} when the stack was stopped"
+            outcome.detail = f"the nodes have stopped, but the volume is INCOMPLETE: {why}"
+            advice = "A copy of this volume may lack commits. For a complete one: haop up, then stop the stack again."
+            cluster.runtime.containers(name).files.ensure(name, _note(cluster), f"{why}\n{advice}\n")
+        return outcome.detail
+
+
+def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:
+    """Whether a running standby has flushed the shutdown checkpoint of the stopped primary."""
+    assert cluster.runtime.data
+    with suppress(HaopError), cluster.connected(standby) as connection:
+        found = control.parse(cluster.runtime.data.read(primary, control.PATH) or b"")
+        return found.clean and wait_until(
+            lambda: replication.received(connection, found.checkpoint),
+            deadline=_LAST_BYTES_SECONDS,
+            waiting_for="the last WAL",
+        )
+    return False
+
+
+def _start(cluster: Cluster) -> None:
+    """Once the endpoint runs again, start what was stopped with it, and connect the nodes to its project's networks."""
+    project, runtime = cluster.project, cluster.runtime
+    endpoint, pause = runtime.containers(_ENDPOINT).inspect(_ENDPOINT), guard_hold.paused(project)
+    if not (endpoint and endpoint["State"]["Running"]) or (pause and pause.why == guard_hold.REPLACING):
+        return
+    if not (since := stopped_at(project)):
+        for node in project.spec.nodes if project.spec.compose.networks and not guard_hold.reason(project) else ():
+            runtime.reconnect(node.name)
+        return
+    if datetime.fromisoformat(endpoint["State"]["StartedAt"]) < since:
+        return
+    try:
+        with _acting(project), audited(project, "guard start with stack"):
+            adopted_volume.require_own_files(cluster)
+            services = [each for each in cluster.services().values() if not (each.supervises or each.is_guest)]
+            for service in sorted(services, key=lambda each: not _is_primary(cluster, each.name)):
+                found = runtime.state(service.name)
+                if found.state is not State.RUNNING and not found.fenced:  # the guard repairs those afterwards
+                    runtime.start(service)
+            forget(project)
+    except HaopError as error:
+        problem = f"the nodes were not started: {error.message}; {error.hint or 'in your folder: haop up'}"
+        _LOG.warning("%s", problem)
+        _tell(cluster, "say", problem)
+        if not isinstance(error, Refused) or guard_hold.command(project):
+            raise  # it is tried again
+
+
+def _is_primary(cluster: Cluster, name: str) -> bool:
+    return any(node.name == name for node in cluster.project.spec.nodes) and cluster.may_be_primary(name)
+
+
+def _tell(cluster: Cluster, *arguments: str) -> None:
+    with suppress(HaopError):  # its container may have been killed meanwhile
+        cluster.runtime.containers(_ENDPOINT).inspect(_ENDPOINT)  # Compose may have created another one
+        cluster.runtime.run_script(cluster.sidecar(_ENDPOINT), *arguments)
+
+
+def _note(cluster: Cluster) -> PurePosixPath:
+    return PurePosixPath(layout(cluster.project.spec.postgres).mount, _INCOMPLETE)
+
+
+def _record(project: Project) -> Path:
+    return project.records / "guard" / "stopped-with-stack"

@@ -1,0 +1,39 @@
+# --- In place of an adopted service: its stop, and the clients that wait during the adoption.
+
+announce() {
+    if [ -z "${HAOP_ADOPTED:-}" ]; then return; fi
+    log_line LOG 'the data are in the cluster of haop, and stay after `docker compose down --volumes`; to start with an empty database: haop adopt --afresh'
+    # haop has put that file there: "ADDRESS TIME". Until that time only the client with that address is admitted.
+    if [ -e "$HAOP_SECRETS/admit" ]; then cp "$HAOP_SECRETS/admit" "$HAOP_STATE/"; fi
+    # A line that the guard has left with `say`; only this script's output is the container's log.
+    while script_is_running; do
+        if mv "$HAOP_STATE/say" "$HAOP_STATE/said" 2>/dev/null; then log_line WARNING "$(cat "$HAOP_STATE/said")"; fi
+        sleep 2
+    done &
+}
+
+# Docker reports this container's stop signal to the guard, which calls `stopping` until it calls `stopped`.
+await_nodes() {
+    if [ -z "${HAOP_ADOPTED:-}" ]; then return; fi
+    if [ "$(find "$HAOP_STATE/stopped" -mmin -2 2>/dev/null)" ]; then log_line LOG "$(cat "$HAOP_STATE/stopped")"; return; fi
+    if ! grep -qsx yes "$HAOP_SECRETS/stop_with_stack"; then
+        log_line WARNING 'the nodes keep running, so a copy of the volume is not safe; to stop them: haop down'
+        return
+    fi
+    rm -f "$HAOP_STATE/stopped"
+    silent=0
+    until [ -s "$HAOP_STATE/stopped" ]; do
+        if rm "$HAOP_STATE/stopping" 2>/dev/null; then silent=0; else silent=$((silent + 1)); fi
+        if [ "$silent" -gt 100 ]; then
+            log_line WARNING 'the guard does not answer: the nodes may still run, so a copy of the volume is not safe; see: haop status'
+            return
+        fi
+        sleep 0.1
+    done
+    log_line LOG "$(cat "$HAOP_STATE/stopped")"
+}
+
+stopping() { : >"$HAOP_STATE/stopping"; }
+stopped() { printf '%s\n' "$1" >"$HAOP_STATE/stopped"; }
+say() { printf '%s\n' "$1" >"$HAOP_STATE/say"; }
+admit() { rm -f "$HAOP_STATE/admit"; }

@@ -1,0 +1,62 @@
+# --- Whether the volume has the files that its node has left there.
+
+has_data() { grep -qsx '[0-9.]\{1,\}' "$1/PG_VERSION"; }
+
+read_known() {
+    starts=0 inode='' former=''
+    if [ -s "$known" ]; then { read -r starts; read -r inode; read -r former; } <"$known" || true; fi
+}
+
+inode_of_count() {  # nothing where inodes may change by themselves, as on NFS or in Docker Desktop's shared folders
+    case $(stat -f -c %T "$place") in ext* | xfs | btrfs | zfs | f2fs | tmpfs) stat -c '%i %W' "$count" ;; esac
+}
+
+is_put_back() {
+    if [ "$(cat "$data.fence" 2>/dev/null)" = put-back ]; then return; fi
+    if [ "$starts" = 0 ]; then return 1; fi
+    if [ "$former" ] && has_data "$former"; then return; fi  # a copy from before the adoption
+    if [ ! -s "$count" ]; then has_data "$data"; return; fi  # an empty volume gets a clone
+    if [ "$(cat "$count")" -lt "$starts" ]; then return; fi
+    if [ "$(cat "$count")" -gt "$starts" ] || [ -z "$inode" ] || [ "$inode" = "$(inode_of_count)" ]; then return 1; fi
+    has_data "$data" && ! pg_controldata -D "$data" | grep -q '^Database cluster state: *shut down'
+}
+
+replace_file() {  # path, text: atomically, and on the disk when it returns
+    printf '%s\n' "$2" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "${1%/*}"
+}
+
+# In this order, so that after a crash or on a full disk the volume never has the lower number.
+count_start() {
+    starts=$((starts + 1))
+    if [ -s "$count" ] && [ "$(cat "$count")" -ge "$starts" ]; then starts=$(($(cat "$count") + 1)); fi
+    if [ -z "$former" ]; then former=$(find "$place" -maxdepth 3 -path "$data*" -prune -o -name "$note" -print | head -n 1) former=${former%/*}; fi
+    if replace_file "$count" "$starts"; then
+        replace_file "$known" "$(printf '%s\n' "$starts" "$(inode_of_count)" "$former")" || true
+    fi
+}
+
+# Without haop's lines, a new Compose file may look for its data elsewhere in this volume, and create an empty database
+# there. From version 18 on the image refuses that if it finds PG_VERSION in the root; pgdata is the usual PGDATA.
+prevent_initdb() {
+    for file in "$place/PG_VERSION" "$place/pgdata"; do
+        if [ "$former" ] && [ ! -e "$file" ]; then echo "no data here: see $note, or run haop status" >"$file" || true; fi
+    done
+}
+
+examine() {
+    if ! is_put_back; then return; fi
+    mkdir -p "${data%/*}"
+    replace_file "$data.fence" put-back
+    echo put-back
+}
+
+start() {
+    if is_put_back; then
+        examine >/dev/null
+        log_line FATAL 'refuse: other files were put into this volume; go on from them: haop adopt --use-files; or: haop adopt --discard-files'
+        exit 78
+    fi
+    count_start
+    prevent_initdb
+    rm -f "$place/INCOMPLETE.txt"
+}

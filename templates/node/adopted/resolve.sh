@@ -1,0 +1,83 @@
+# --- The owner's decision on files that were put back. Each step can be repeated.
+
+fail() { echo "$1" >&2; exit 1; }
+
+# The entries of a data directory from before the adoption, which may be the volume's root.
+former_entries() {
+    for path in "$former"/* "$former"/.[!.]*; do
+        case $path in "$former/$note" | "$former/PG_VERSION" | "$place"/haop | "$place"/haop.* | "$place/$major" | "$place/lost+found") continue ;; esac
+        if [ -e "$path" ]; then printf '%s\n' "$path"; fi
+    done
+}
+
+write_note() { echo "haop moved the data directory to ${data#"$place"/} in this volume." >"$former/$note"; }
+
+stage() {
+    source=$data
+    if [ "$former" ] && has_data "$former"; then source=$former; elif ! has_data "$data"; then source=$staged; fi
+    if [ "$(cat "$source/PG_VERSION" 2>/dev/null)" != "$major" ]; then fail "the volume has no data directory of PostgreSQL $major"; fi
+    if [ "$source" = "$data" ]; then
+        rm -rf "$staged"
+        mv "$data" "$staged"
+    elif [ "$source" = "$former" ]; then
+        write_note
+        mkdir -p "$staged"
+        if [ -e "$former/postgresql.auto.conf" ]; then mv "$former/postgresql.auto.conf" "$data.adopted.conf"; fi
+        former_entries | while IFS= read -r path; do mv "$path" "$staged/"; done
+        mv "$former/PG_VERSION" "$staged/"
+    fi
+    chmod 0700 "$staged"
+}
+
+# The files get a timeline of their own: the archive and the endpoint have seen later WAL on theirs. Single-user mode
+# needs no role, and older files may lack haop's.
+use() {  # the highest timeline so far, a note for the history file
+    stage
+    cd "$staged"
+    touch postgresql.auto.conf
+    sed -i "/^primary_/d; /^synchron.*_standby_/d; /^restore_command/d; /^haop[.]/d; /^include 'FENCED/d" postgresql.auto.conf
+    rm -f standby.signal postmaster.pid FENCED.txt haop-replaying
+    rm -rf pg_replslot/*
+    own=$(find pg_wal -maxdepth 1 | sed -n 's|.*/\([0-9A-F]\{8\}\)[0-9A-F]\{16\}$|\1|p' | sort | tail -n 1)
+    own=$((0x${own:-1}))
+    for other in $(seq "$((own + 1))" "$1"); do echo '# of another node' >"pg_wal/$(printf %08X "$other").history"; done
+    : >recovery.signal
+    # shellcheck disable=SC2016 # the dollars are those of SQL
+    printf '%s %s %s\n' 'DO $$BEGIN' \
+        "IF to_regrole('postgres') IS NULL THEN CREATE ROLE postgres SUPERUSER; END IF; IF to_regrole('$HAOP_ADMIN') IS NULL THEN CREATE ROLE $HAOP_ADMIN; END IF;" \
+        "EXECUTE format('ALTER ROLE $HAOP_ADMIN LOGIN SUPERUSER PASSWORD %L', rtrim(pg_read_file('/run/secrets/superuser_password'), chr(10))); END\$\$" |
+        postgres --single -D "$staged" -c config_file=/etc/haop/postgresql.conf -c archive_mode=off -c synchronous_standby_names= \
+            -c restore_command=false -c "recovery_target_timeline=$own" -c exit_on_error=on -c default_transaction_read_only=off \
+            -c log_error_verbosity=terse -c log_statement=none postgres >/dev/null 2>/tmp/log ||
+        fail "PostgreSQL cannot recover these files: $(sed -nE 's/.*(FATAL|PANIC): *//p' /tmp/log | tail -n 1)"
+    if [ "$2" ]; then
+        history=$(find pg_wal -name '????????.history' | sort | tail -n 1)
+        awk -F '\t' -v note="haop restore at=$(date +%s).0 $2" '
+            NF { if (last) print last; last = $0; entry = $1 "\t" $2 } END { print entry "\t" note }' "$history" >/tmp/history
+        cat /tmp/history >"$history"
+    fi
+    echo 'the files that were put back' >restored  # node.sh reads this marker
+    flush .
+    pg_controldata -D . | sed -n 's/^Database system identifier: *//p' >/tmp/system
+    replace_file /var/lib/haop/system_identifier "$(cat /tmp/system)"
+    count_start
+}
+
+set_aside() {
+    if has_data "$data"; then mv "$data" "$data.before-$(date -u +%Y%m%dT%H%M%SZ)"; fi
+    rm -f "$data.fence"
+    flush "$place"
+    find "${data%/*}" -maxdepth 1 -name "${data##*/}.before-*" | sort | tail -n 1
+}
+
+discard() {
+    if [ "$former" ] && has_data "$former"; then
+        write_note
+        former_entries | while IFS= read -r path; do rm -rf "$path"; done
+        rm "$former/PG_VERSION"
+    fi
+    rm -rf "$data" "$staged"
+    count_start
+    rm -f "$data.fence"
+    flush "$place"
+}
