@@ -17,7 +17,7 @@ from haop.endpoint.config import address
 from haop.model.service import Endpoint
 from haop.project import load
 from tests import support
-from tests.compose.test_adopt_in_place import Stack
+from tests.compose.application import Stack
 from tests.guard.conftest import await_watching
 from tests.pooler.support import await_writes, clients, pooler_table
 

@@ -127,7 +127,7 @@ def decide(
         accounts=tuple(accounts.values()),
         remarks=(
             *_access_remarks(server, spec, database, known),
-            *(_service_remarks(old, spec) if choices.in_place else _address_remarks(old, server, spec)),
+            *(_service_remarks if choices.in_place else _address_remarks)(old, server, spec),
             *surroundings.remarks(old, server, spec.compose, taken, choices.service),
             *_container_remarks(old, spec),
             *(_dump_remarks(old, server, dump, taken) if dump else ()),
@@ -332,9 +332,10 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
     )
 
 
-def _service_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
+def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
     """Remarks on the address and the Compose project in an in-place adoption."""
     assert spec.endpoint
+    others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
     return applicable(
         (
             old.is_public,
@@ -342,6 +343,12 @@ def _service_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
             "its port stays published to other machines, past the host's firewall; it admits "
             + (", ".join(spec.endpoint.allow) or "only its own networks"),
             "if they do not need it, write 127.0.0.1: before the port in your Compose file",
+        ),
+        (
+            bool(others),
+            "exec-password",
+            f"in `docker compose exec {old.service}`, pgbench and the like need the password of {', '.join(others)}",
+            "psql, pg_dump and pg_restore do not",
         ),
         (
             spec.stops_with_stack,

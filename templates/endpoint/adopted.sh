@@ -2,7 +2,7 @@
 
 announce() {
     if [ -z "${HAOP_ADOPTED:-}" ]; then return; fi
-    log_line LOG 'the data are in the cluster of haop, and stay after `docker compose down --volumes`; to start with an empty database: haop adopt --afresh'
+    log_line LOG 'the data are in the cluster of haop, and stay after docker compose down --volumes; to start with an empty database: haop adopt --afresh'
     # haop has put that file there: "ADDRESS TIME". Until that time only the client with that address is admitted.
     if [ -e "$HAOP_SECRETS/admit" ]; then cp "$HAOP_SECRETS/admit" "$HAOP_STATE/"; fi
     # A line that the guard has left with `say`; only this script's output is the container's log.

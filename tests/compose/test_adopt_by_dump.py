@@ -14,9 +14,9 @@ from haop.adoption import adopt, container, dump
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests import support
+from tests.compose.application import Stack
 from tests.compose.stacks import docker, loaded, try_docker
 from tests.compose.test_adopt import PASSWORD, await_server, cluster_removed_afterwards, psql, state
-from tests.compose.test_adopt_in_place import Stack
 from tests.conftest import require_image
 
 pytestmark = pytest.mark.matrix_only

@@ -1,83 +1,17 @@
 """`haop adopt db` in a stack's folder: the application's files and its Compose commands keep working."""
 
 import json
-import os
 import re
 import subprocess
-from contextlib import contextmanager, suppress
 
 import psycopg
 
-from haop.adoption import container
+from haop.adoption import application
 from haop.errors import HaopError
 from haop.system.programs import run
 from tests import support
-from tests.compose.stacks import docker, loaded, try_docker
-from tests.compose.test_adopt import require_image
-
-STACK = """\
-# The comment of a user.
-name: {name}
-services:
-  db:
-    {image}
-    restart: always
-    command: postgres -c work_mem=8MB -c fsync=off
-    environment: {{POSTGRES_INITDB_ARGS: --no-sync, {variables}}}
-    volumes: ["data:{mount}"]
-    healthcheck: {{test: "pg_isready -U $$POSTGRES_USER -h localhost", interval: 1s, retries: 120}}
-  app:
-    image: postgres:{major}
-    entrypoint: [sleep, infinity]
-    init: true
-    environment: {{PGHOST: db, {client}}}
-    depends_on: {{db: {{condition: service_healthy}}}}
-volumes:
-  data:
-"""
-
-
-class Stack:
-    """An application's folder."""
-
-    def __init__(self, folder, major, variables, client, image=None):
-        require_image(major)
-        self.folder, self.name = folder, f"stack{major}-{os.getpid()}"
-        self.project, self.file = folder / f"{self.name}-ha", folder / "compose.yaml"
-        mount = "/var/lib/postgresql" if major >= 18 else "/var/lib/postgresql/data"
-        image = image or f"image: postgres:{major}"
-        values = {"major": major, "variables": variables, "client": client, "mount": mount, "image": image}
-        self.file.write_text(STACK.format(name=self.name, **values))
-
-    def attempt(self, *words):
-        return subprocess.run(
-            ("docker", "compose", *words), cwd=self.folder, capture_output=True, text=True, check=False
-        )
-
-    def compose(self, *words):
-        done = self.attempt(*words)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.strip()
-
-    def sql(self, statement):
-        """Run SQL as the application."""
-        return self.compose("exec", "-T", "app", "psql", "-XAtq", "-c", statement)
-
-    def adopt(self, haop, *options):
-        return haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(2)), *options)
-
-    @contextmanager
-    def running(self):
-        try:
-            self.compose("up", "--detach", "--wait")
-            self.sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")
-            yield self
-        finally:
-            self.attempt("down", "--volumes", "--timeout", "1", "--rmi", "local")
-            if (self.project / "haop.toml").exists():
-                with suppress(HaopError):
-                    support.destroy(loaded(self.project))
-            try_docker("volume", "rm", f"{self.name}_data", f"{self.name}_haop-empty")
+from tests.compose.application import Stack
+from tests.compose.stacks import docker, try_docker
 
 
 def assert_renamed_folder_needs_only_up(haop, stack):
@@ -175,7 +109,7 @@ def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monk
             raise HaopError("interrupted")
 
         with monkeypatch.context() as patch:
-            patch.setattr(container, "start", interrupted)
+            patch.setattr(application, "start", interrupted)
             failed = stack.adopt(haop, "--passfile", str(folder / "passwords"))
         assert (failed.code, "resume: haop adopt db" in failed.err) == (1, True), failed
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
@@ -202,7 +136,7 @@ def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monk
         assert (done := haop("check")).code == 0, done
 
         with monkeypatch.context() as patch:
-            patch.setattr(container, "start", lambda *_: run(("false",)))
+            patch.setattr(application, "start", lambda *_: run(("false",)))
             assert haop("adopt", "--undo", "--yes").code == 1
         assert ((done := haop("up")).code, "haop adopt --undo" in done.err) == (2, True), done
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done

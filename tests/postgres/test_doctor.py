@@ -172,8 +172,10 @@ def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: H
     support.sql(shop, standby, "SELECT pg_wal_replay_pause()")
     support.run_shell_on_node(shop, standby, 'mkdir "$PGDATA.clone"; chmod 755 "$PGDATA"')
     hba = root / "stack" / "pg_hba.conf"
-    with hba.open("a") as file:
-        file.write("host all all 0.0.0.0/0 trust\nhost nonsense\n")
+    applied_hba = support.applied_file(shop, "pg_hba.conf")
+    rules = applied_hba.read_text()
+    for each in (hba, applied_hba):
+        each.write_text(f"{rules}host all all 0.0.0.0/0 trust\nhost nonsense\n")
     (root / ".env").chmod(0o644)
     private = root / ".haop" / ("local" if shop.project.spec.runtime == "local" else "secrets")
     private.chmod(0o755)
@@ -217,6 +219,7 @@ def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: H
     assert (root / ".env").stat().st_mode & 0o777 == 0o600
     assert any(event.action == "doctor --fix" and "stranger" in (event.detail or "") for event in shop.project.events())
 
+    applied_hba.write_text(rules)
     hba.unlink()  # doctor never removes an edited file; a missing one is rendered again
     assert "haop render: done" in doctor(haop, shop, "--fix").err
     reset_all(shop, primary, *on_primary)

@@ -1,17 +1,24 @@
 """The decisions of `haop adopt` about an existing container and its server."""
 
+import re
+import tomllib
 from dataclasses import replace
 from io import StringIO
+from pathlib import Path
 from typing import Any
 
 import pytest
 from dotenv import dotenv_values
 
 from haop.adoption import plan
-from haop.adoption.problems import application_database, in_place, of_container, of_server
+from haop.adoption.problems import application_database, in_place, of_container, of_server, of_service
 from haop.adoption.record import AdoptedVolume, Mount, OldContainer, OldDatabase, OldRole, OldServer
 from haop.adoption.rules import Choices, carried_settings, decide, with_env_values
+from haop.adoption.service_keys import KEYS, Fate
+from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
+from haop.model.config.spec import ClusterSpec
 from haop.postgres.roles import matches, verifier
+from haop.project import rendering
 
 OLD = OldContainer(
     id="1",
@@ -272,3 +279,82 @@ def test_passwords_are_matched_against_md5_and_scram_verifiers() -> None:
     )
     assert [matches(each, "shop", "secret") for each in kept] == [True, True]
     assert [matches(each, "shop", "Secret") for each in kept] == [False, False]
+
+
+# The keys of a service in the schema of the Compose specification.
+COMPOSE_KEYS = """
+    annotations attach blkio_config build cap_add cap_drop cgroup cgroup_parent command configs container_name cpu_count
+    cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec depends_on deploy
+    develop device_cgroup_rules devices dns dns_opt dns_search domainname entrypoint env_file environment expose extends
+    external_links extra_hosts gpus group_add healthcheck hostname image init ipc isolation label_file labels links
+    logging mac_address mem_limit mem_reservation mem_swappiness memswap_limit models network_mode networks
+    oom_kill_disable oom_score_adj pid pids_limit platform ports post_start pre_stop privileged profiles provider
+    pull_policy pull_refresh_after read_only restart runtime scale secrets security_opt shm_size stdin_open
+    stop_grace_period stop_signal storage_opt sysctls tmpfs tty ulimits use_api_socket user userns_mode uts volumes
+    volumes_from working_dir"""
+
+
+def planned(old=OLD, server=SERVER, service=None):
+    choices = Choices(name="ha", ports=(1, 2), in_place=True, service=service or {})
+    return decide(old, server, choices, SERVER.databases[1], {"shop": "secret"})
+
+
+def test_each_key_of_a_service_is_carried_named_or_refused():
+    assert sorted(KEYS) == COMPOSE_KEYS.split()
+    manual = (Path(__file__).parents[2] / "docs/adopt-codes.md").read_text().partition("## Keys of the service")[2]
+    rows = [re.findall(r"`(\w+)`", line.split("|")[2]) for line in manual.splitlines() if line.startswith("| ")][1:]
+    assert rows == [[key for key in KEYS if KEYS[key] is fate] for fate in Fate]
+    for key, fate in {**KEYS, "of_a_later_compose": Fate.NAMED}.items():
+        service = {key: {"any": "value"}}
+        named = [each.message for each in planned(service=service).remarks if each.code == "service-keys"]
+        assert [message.rpartition(" ")[2] for message in named] == [key] * (fate is Fate.NAMED)
+        assert [each.code for each in of_service(OLD, service, [])] == ["service-key"] * (fate is Fate.REFUSED)
+
+
+def test_nodes_get_what_the_server_could_reach():
+    mounts = (
+        Mount("/srv/import", "/import", read_only=True),
+        Mount("dumps", "/dumps"),
+        Mount("/srv/init", "/docker-entrypoint-initdb.d"),
+        Mount("a" * 64, "/scratch", anonymous=True),
+    )
+    variables = {"TZ": "Asia/Tokyo", "PGHOST": "db", "POSTGRES_DB_FILE": "/name", "KEY": "two\nlines"}
+    old = replace(OLD, mounts=OLD.mounts + mounts, own_environment=variables, networks={"shop_default": True})
+    old = replace(old, memory=2**30, cpus=1.5, shm_size=2**30, dns=("10.0.0.2",), dns_search=("example.org",))
+    found = planned(old, replace(SERVER, connects_out=True))
+    assert ClusterSpec.from_toml(tomllib.loads(plan.files(found)["haop.toml"])).compose == ComposeSpec(
+        image="postgres:17",
+        memory="1024m",
+        cpus=1.5,
+        shm_size="1024m",
+        volumes=("/srv/import:/import:ro", "dumps:/dumps"),
+        networks=("shop_default",),
+        dns=("10.0.0.2",),
+        dns_search=("example.org",),
+    )
+    assert re.findall("SERVER_ENV_.*", plan.files(found)[".env"]) == ["SERVER_ENV_TZ='Asia/Tokyo'"]
+    remarks = {each.code: each.message.rpartition(" ")[2] for each in found.remarks}
+    assert (remarks["mounts"], remarks["variables-left"], "not-internal" in remarks) == ("/scratch", "KEY", True)
+    assert planned(old).spec.compose.networks == ()
+
+
+@pytest.mark.parametrize(
+    ("change", "sharing", "code"),
+    [
+        ({"mounts": (Mount("/var/run/docker.sock", "/docker.sock"),)}, [], "service-key"),
+        ({"network_users": ("app",)}, [], "shared-network"),
+        ({}, ["app"], "shared-socket"),
+    ],
+)
+def test_ways_to_the_server_that_would_be_lost_are_refused(change, sharing, code):
+    assert [each.code for each in of_service(replace(OLD, **change), {}, sharing)] == [code]
+
+
+def test_adopted_cluster_gets_only_the_defaults_for_replication_and_for_the_log():
+    spec = planned().spec
+    rendered = rendering.stack(spec, {}, ())["postgresql.conf"]
+    of_haop = {*re.findall(r"(?m)^(\w+) =", rendered)} - spec.parameters.keys()
+    replication = r"(max_)?wal_.*|max_(replication|slot|standby)_.*|hot_standby.*|recovery_.*|log_recovery_.*"
+    as_in_postgres = {"checkpoint_completion_target", "checkpoint_timeout", "log_checkpoints", "synchronous_commit"}
+    own = {*OWN_PARAMETERS, "password_encryption"}
+    assert {name for name in of_haop if not re.fullmatch(replication, name)} - own == as_in_postgres

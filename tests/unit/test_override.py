@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.adoption import container, override
+from haop.adoption import application, override
 from haop.adoption.record import ComposeProject, Override
 from haop.errors import HaopError
 
@@ -23,7 +23,7 @@ def planned(file):
 
 
 def merge_to(monkeypatch, **service):
-    monkeypatch.setattr(container, "service", lambda *_: service)
+    monkeypatch.setattr(application, "service", lambda *_: service)
 
 
 def test_lines_that_the_user_has_added_since_the_adoption_stay(planned, file, monkeypatch):

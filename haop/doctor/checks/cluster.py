@@ -29,6 +29,8 @@ _LOCKED_OUT = (
 _ENDPOINT = "An application that knows one host reaches the primary only through the endpoint."
 _ONE_HOST = "An application that names one node fails from the first failover on, although every server is healthy."
 _POOLED = "A pooler that runs may be paused, refuse the application, or lead to a standby."
+_OWNER = "A routine of a single container has another effect on an adopted database."
+_LINES = "Without haop's lines the service does not lead to the cluster."
 _SUPERUSER = "The pooler gets no verifier of a superuser: with one it could take over the cluster."
 _MEMORY = "The kernel kills a container that exceeds its memory limit (PostgreSQL's manual, 'Linux Memory Overcommit')."
 _QUORUM = "Patroni keeps or elects a primary only with a majority of etcd's members (Patroni's documentation, 'FAQ')."
@@ -126,6 +128,18 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("writes-to-standby", "no application writes to a standby", _ONE_HOST, _primary_gaps),
     _check("pooler-refused", "the application can write through the pooler", _POOLED, _pooler_gaps),
     _check("pooler-superuser", "the pooler accepts the application's role", _SUPERUSER),
+    _check("files-put-back", "the adopted volume has the cluster's own files", _OWNER),
+    _check("volume-incomplete", "the stopped volume has every commit", _OWNER),
+    _check("stopped-with-stack", "the nodes were not stopped with the application", _OWNER),
+    _check("service-replaced", "the adopted service is the endpoint", _LINES),
+    _check("lines-missing", "the application's Compose files have haop's lines", _LINES),
+    _check(
+        "folder-moved", "the application's folder is where haop knows it", "A node cannot start without its folder."
+    ),
+    _check("image-changed", "the nodes run the image of the application's Compose file", _OWNER),
+    _check("clients-outdated", "pg_dump in the adopted service has the nodes' version", "An older one writes no dump."),
+    _check("data-kept", "docker compose down --volumes was not run lately", _OWNER),
+    _check("password-held", ".env has the application's password", _OWNER),
     _check("fenced", "no node is fenced", _SECOND_PRIMARY),
     _check("fence-broken", "no server is running on the data of a fenced node", _SECOND_PRIMARY),
     _check(

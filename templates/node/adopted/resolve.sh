@@ -47,7 +47,7 @@ use() {  # the highest timeline so far, a note for the history file
         "IF to_regrole('postgres') IS NULL THEN CREATE ROLE postgres SUPERUSER; END IF; IF to_regrole('$HAOP_ADMIN') IS NULL THEN CREATE ROLE $HAOP_ADMIN; END IF;" \
         "EXECUTE format('ALTER ROLE $HAOP_ADMIN LOGIN SUPERUSER PASSWORD %L', rtrim(pg_read_file('/run/secrets/superuser_password'), chr(10))); END\$\$" |
         postgres --single -D "$staged" -c config_file=/etc/haop/postgresql.conf -c archive_mode=off -c synchronous_standby_names= \
-            -c restore_command=false -c "recovery_target_timeline=$own" -c exit_on_error=on -c default_transaction_read_only=off \
+            -c hot_standby=off -c restore_command=false -c "recovery_target_timeline=$own" -c exit_on_error=on -c default_transaction_read_only=off \
             -c log_error_verbosity=terse -c log_statement=none postgres >/dev/null 2>/tmp/log ||
         fail "PostgreSQL cannot recover these files: $(sed -nE 's/.*(FATAL|PANIC): *//p' /tmp/log | tail -n 1)"
     if [ "$2" ]; then

@@ -3,7 +3,8 @@
 #
 #   POSTGRES_PASSWORD, _USER, _DB, _INITDB_ARGS, or a file's content through the same name with _FILE;
 #   POSTGRES_HOST_AUTH_METHOD for other hosts (default scram-sha-256; trust needs no password);
-#   /docker-entrypoint-initdb.d/*.{sh,sql,sql.gz}, in order of name, once, on an empty data directory.
+#   /docker-entrypoint-initdb.d/*.{sh,sql,sql.gz}, in order of name, once, on an empty data directory;
+#   from version 18 on, no new database beside the data of an older version.
 #
 # Not kept: POSTGRES_INITDB_WALDIR, .sql.xz and .sql.zst, a --user that has no entry in /etc/passwd.
 set -Eeuo pipefail
@@ -43,6 +44,13 @@ initialise() {
     initdb_args=$(setting POSTGRES_INITDB_ARGS '')
     if [[ -z $password && $method != trust ]]; then
         fail 'the data directory is empty and there is no password: set POSTGRES_PASSWORD or POSTGRES_PASSWORD_FILE'
+    fi
+
+    if [[ $PGDATA == /var/lib/postgresql/$PG_MAJOR/docker ]]; then
+        local other
+        for other in /var/lib/postgresql/{,data/,*/docker/}PG_VERSION; do
+            [[ ! -s $other ]] || fail "there are data of another version: $other"
+        done
     fi
 
     # The arguments are a line of shell words, quotes and all.
