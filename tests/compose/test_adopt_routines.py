@@ -10,7 +10,7 @@ import pytest
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.application import Stack
-from tests.compose.stacks import docker, try_docker
+from tests.compose.stacks import docker, haop_subprocess, try_docker
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
 SHOP = ("POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret")
@@ -24,7 +24,7 @@ def findings(haop):
 
 def succeed(haop, *arguments):
     done = haop(*arguments)
-    assert done.code == 0, done
+    assert done.code == 0, done.out + done.err
     return done
 
 
@@ -156,7 +156,7 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
         inside = ("exec", "-T", "db")
         assert "COPY public.orders" in stack.compose(*inside, "pg_dump", "-U", "postgres")
         assert stack.compose(*inside, "psql", "-Upostgres", "-Atc", "SELECT current_user") == "postgres"
-        assert succeed(haop, "psql", "--superuser", "-Atc", "SELECT current_user").out == "postgres\n"
+        assert haop_subprocess(folder, "psql", "--superuser", "-Atc", "SELECT current_user").out == "postgres\n"
         succeed(haop, "up")  # nobody has the new one, so .env decides
         assert stack.sql(ROWS) == "1000"
 
@@ -203,10 +203,7 @@ def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
         assert stack.sql("SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE datallowconn") == (
             "postgres reports shop template1"
         )
-        assert (
-            succeed(haop, "psql", "--superuser", "-d", "postgres", "-Atc", "SELECT to_regclass('public.stray')").out
-            == "\n"
-        )
+        assert stack.compose("exec", "-T", "app", "psql", "-d", "postgres", "-Atc", "SELECT to_regclass('stray')") == ""
         assert "data-kept" not in findings(haop)
         fail_over(stack)
 
@@ -233,7 +230,7 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
 
         advice = findings(haop)["image-changed"]["message"].rpartition("haop ")[2]
         assert advice == "upgrade --to 18 --image postgres:18"
-        succeed(haop, *advice.split(), "--yes")
+        succeed(haop, *advice.split(), "--by-dump", "--yes")  # the two images may sort text differently
         assert "Dumped by pg_dump version 18" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "shop")
         assert findings(haop).keys().isdisjoint({"image-changed", "clients-outdated", "data-kept"})
 

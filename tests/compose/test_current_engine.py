@@ -6,11 +6,13 @@ import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from haop.engines.patroni.services import ETCD_IMAGE
+from haop.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
+from haop.guard import config as guard
 from haop.model.config.hosts import ETCD_VERSION
 from haop.system.waiting import wait_until
 from tests import support
@@ -34,7 +36,7 @@ WEB = f'FROM {IMAGE}\nRUN --mount=type=tmpfs,target=/mnt touch /built\nENTRYPOIN
 BASE = "haop-test-complete"
 COMPLETE = """FROM {patroni}
 USER 0
-RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv haproxy
+RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv
 """
 
 
@@ -83,7 +85,7 @@ def builder():
         (folder / "base").mkdir()
         (folder / "base" / "Dockerfile").write_text(COMPLETE.format(patroni=image(folder / "alone")))
         stacks.docker("build", "--quiet", "--force-rm", "--tag", BASE, str(folder / "base"))
-        with current_host(folder, [BASE, ETCD_IMAGE]) as run:
+        with current_host(folder, [BASE, ETCD_IMAGE, PROXY_IMAGE]) as run:
             yield folder, run
 
 
@@ -163,3 +165,64 @@ def test_both_endpoints_share_one_image_build(builder):
     assert builds(run) == before + 1
     assert "haop-endpoint" not in (folder / "registry.log").read_text()
     run(*haop, "down", "--volumes", "--yes")
+
+
+STACK = """name: {name}
+services:
+  db:
+    image: {image}
+    environment: {{POSTGRES_USER: shop, POSTGRES_PASSWORD: secret}}
+    volumes: ["data:/var/lib/postgresql"]
+    healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, retries: 120}}
+volumes: {{data: {{}}}}
+"""
+
+
+def test_pulled_and_hand_built_images_are_adopted_and_upgraded(folder):
+    require_engine()
+    with current_host(folder, [PROXY_IMAGE, guard.image()["image"]]) as run:
+
+        def build(tag, last_line):
+            (folder / "Dockerfile").write_text(f"FROM {IMAGE}\n{last_line}\n")
+            run("docker", "build", "--tag", tag, "--file", folder / "Dockerfile", folder / "docker")
+
+        def adopt(name, image, code=0):
+            """Returns a function that runs haop there, and the cluster's haop.toml."""
+            (home := folder / name).mkdir()
+            (home / "compose.yaml").write_text(STACK.format(name=name, image=image))
+            run("docker", "compose", "--project-directory", home, "up", "--detach", "--wait")
+            haop = partial(run, sys.executable, "-m", "haop", "-C", home)
+            said = haop("adopt", "db", "--yes", "--stop-with-stack", code=code)
+            return said if code else (haop, home / f"{name}-ha/haop.toml")
+
+        def digest(image):
+            return run("docker", "inspect", "--format", "{{.Id}}", image).strip()
+
+        haop, config = adopt("pulled", IMAGE)
+        assert f'image = "{IMAGE}@{(first := digest(IMAGE))}"' in config.read_text()
+        haop("psql", "-c", "CREATE TABLE kept AS SELECT 42")
+        assert "nothing is new" in haop("upgrade", "--yes")
+
+        build(newer := f"{REGISTRY}/library/{IMAGE}", "RUN touch /newer")
+        run("docker", "push", newer)
+        second = digest(newer)
+        run("docker", "rmi", newer)
+        haop("upgrade", "--yes")
+        assert (f'image = "{IMAGE}@{second}"' in config.read_text(), digest(IMAGE)) == (True, first)
+        for node in ("db1", "db2"):
+            run("docker", "exec", f"pulled-ha-{node}-1", "ls", "/newer")
+        assert haop("psql", "-Atc", "TABLE kept") == "42\n"
+        assert "nothing is new" in haop("upgrade", "--yes")
+        run("docker", "compose", "--project-directory", folder / "pulled", "down")
+        assert run("docker", "ps", "--quiet", "--filter", "name=pulled-ha-db") == ""
+        haop("down")
+
+        build(local := "127.0.0.1:9/by-hand:1", "RUN touch /by-hand")
+        haop, config = adopt("built", local)
+        assert f'image = "{local}"' in config.read_text()
+        assert "was not pulled" in haop("upgrade", "--yes")
+        haop("down")
+
+        build(PROXY_IMAGE, "RUN touch /no-haproxy")
+        build(local := "127.0.0.1:9/by-hand:2", "RUN touch /another")
+        assert "cp: cannot stat" in " ".join(adopt("broken", local, code=2).split())

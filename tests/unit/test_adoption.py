@@ -284,8 +284,9 @@ def test_passwords_are_matched_against_md5_and_scram_verifiers() -> None:
 # The keys of a service in the schema of the Compose specification.
 COMPOSE_KEYS = """
     annotations attach blkio_config build cap_add cap_drop cgroup cgroup_parent command configs container_name cpu_count
-    cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec depends_on deploy
-    develop device_cgroup_rules devices dns dns_opt dns_search domainname entrypoint env_file environment expose extends
+    cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec depends_on
+    deploy develop device_cgroup_rules devices dns dns_opt dns_search domainname entrypoint env_file environment
+    expose extends
     external_links extra_hosts gpus group_add healthcheck hostname image init ipc isolation label_file labels links
     logging mac_address mem_limit mem_reservation mem_swappiness memswap_limit models network_mode networks
     oom_kill_disable oom_score_adj pid pids_limit platform ports post_start pre_stop privileged profiles provider
