@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop.adoption import accounts, application, dump, findings, override, plan, problems, proof, record, undo
+from haop.adoption import accounts, application, dump, override, placeholder, plan, problems, proof, record, undo
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
@@ -86,8 +86,11 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
         try:
             with audited(project, "adopt", node="db1") as outcome:
                 outcome.detail = f"{state.container}, volume {state.taken.volume}"
+                is_resumed = state.moved and not state.done
                 state = _take_over(cluster, state, docker, progress, passwords)
                 assessment = up.up(cluster, progress)
+                if is_resumed:
+                    _verify_resumed(cluster, state, progress)
                 if state.dump and not state.done:
                     state = replace(state, dump=replace(state.dump, counters=databases.counters(cluster)))
                     with progress.step("make statistics") as say:
@@ -95,8 +98,8 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
         except proof.Failed as error:
             raise _undone(cluster, progress, error) from error
         state = state.save(folder, done=True)
-        if state.override and not state.placeholder:
-            findings.note_placeholder(folder, state)
+        if state.override and not state.is_marked:
+            placeholder.mark(cluster, state)
         _create(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
     return assessment
 
@@ -130,6 +133,8 @@ def _take_over(
             with progress.step(f"start {lines.service}"):
                 application.start(lines.project, lines.service)
                 cluster.runtime.containers(_ENDPOINT).exists(_ENDPOINT)  # finds the new container
+                with suppress(HaopError):  # `haop up` reports an endpoint that does not run
+                    proof.admit_clients(cluster)
         return state
     before = {} if state.dump else _settings(cluster, state, docker)
     with proof.client(cluster, state) as client, defer_signals():  # the application has no database meanwhile
@@ -202,7 +207,7 @@ def _abandon(folder: Path, state: Record) -> None:
     with connect_client() as docker, suppress(HaopError):
         cluster.runtime.down(volumes=True, report=lambda _: None)
         if state.override:
-            docker.remove_volume(f"{state.override.project.name}_haop-empty")
+            docker.remove_volume(placeholder.name(state.override))
         if state.dump:
             docker.remove_volume(cluster.project.spec.adopted["db1"])
     for name in (STACK, STATE):
@@ -314,6 +319,15 @@ def _switch(
     if lines:
         proof.admit_clients(cluster)
     return state
+
+
+def _verify_resumed(cluster: Cluster, state: Record, progress: Progress) -> None:
+    """Clients may have written since the interruption, so a failure undoes nothing."""
+    try:
+        with progress.step(f"connect as {cluster.project.spec.owner}"), proof.client(cluster, state) as client:
+            proof.verify(cluster, state, client, {})
+    except proof.Failed as error:
+        raise HaopError(error.message, hint="see: haop status; to go back: haop adopt --undo") from error
 
 
 def _undone(cluster: Cluster, progress: Progress, error: HaopError) -> HaopError:

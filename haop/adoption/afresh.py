@@ -5,12 +5,13 @@ The cluster stays the same, and so do its backups: a restore can return to the t
 
 from pathlib import Path
 
-from haop.adoption import findings
+from haop.adoption import placeholder
 from haop.adoption.container import connect_client
 from haop.adoption.record import OldContainer, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.operations import status, up
+from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection, query
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -73,10 +74,12 @@ def execute(cluster: Cluster, state: Record, service: OldContainer, progress: Pr
                 _run_each(link, _OTHER_ROLES, "DROP ROLE %I", own)
         with progress.step(f"create the database {service.database}, run the init scripts"):
             with databases.primary(cluster) as link:
+                if service.password:  # either may be new
+                    roles.ensure_superuser(link, service.login, service.password)
                 if service.database not in _KEPT:
                     _run_each(link, _CREATE, service.database, service.login)
             _run_init_scripts(cluster.project.stack, service)
-        findings.note_placeholder(cluster.project.root, state)
+        placeholder.mark(cluster, state)
         return up.up(cluster, progress)
 
 

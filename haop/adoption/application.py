@@ -28,7 +28,12 @@ def configuration(project: ComposeProject, *services: str) -> dict[str, Any]:
 
 
 def service(project: ComposeProject, name: str) -> dict[str, Any]:
-    found: dict[str, Any] = configuration(project, name)["services"][name]
+    """The configuration of a service; its mounts have Docker's names of the volumes."""
+    merged = configuration(project, name)
+    found: dict[str, Any] = merged["services"][name]
+    for mount in found.get("volumes", ()):
+        if volume := merged.get("volumes", {}).get(mount.get("source")):
+            mount["source"] = volume["name"]
     return found
 
 

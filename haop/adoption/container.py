@@ -243,12 +243,6 @@ class OldContainerClient:
         with suppress(APIError):
             self._client.remove_volume(name)
 
-    def volume_created(self, name: str) -> str | None:
-        """When a volume was created, in ISO 8601; None if it does not exist."""
-        with translate_errors(f"inspect the volume {name}"), suppress(NotFound):
-            return str(self._client.inspect_volume(name)["CreatedAt"])
-        return None
-
     def has_volume(self, name: str) -> bool:
         """Whether the volume or folder exists."""
         return exists(self._client, name)
@@ -400,7 +394,7 @@ class OldContainerClient:
         own = {f"container:{found['Id']}", f"container:{found['Name'].lstrip('/')}"}
         with translate_errors("list containers"):
             listed = [each for each in self._client.containers() if IDENTITY not in each["Labels"]]
-        return _names(each for each in listed if each["HostConfig"].get("NetworkMode") in own)
+        return _names(each for each in listed if each.get("HostConfig", {}).get("NetworkMode") in own)
 
     def _socket_users(self, own_id: str, mounts: Sequence[Mount]) -> dict[str, tuple[str, ...]]:
         shared = (mount.source for mount in mounts if mount.at in _SOCKET_FOLDERS)

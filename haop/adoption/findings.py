@@ -7,12 +7,11 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import override, renamed
+from haop.adoption import override, placeholder, renamed
 from haop.adoption.container import connect_client
 from haop.adoption.record import Override, Record
 from haop.cluster import Cluster
@@ -54,7 +53,9 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     with connect_client() as docker:
         yield from _replaced(state.override, docker.of_service(state.override))
-        yield from _data_kept(state, docker.volume_created(_placeholder(state.override)))
+    if (at := placeholder.deleted_at(cluster, state)) and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN:
+        advice = "for an empty one: haop adopt --afresh"
+        yield _note("data-kept", f"docker compose down --volumes has deleted no data of the database; {advice}")
     yield from _other_image(cluster, state, state.override)
 
 
@@ -62,18 +63,6 @@ def has_outdated_clients(cluster: Cluster) -> bool:
     """Whether psql and pg_dump in the service are of another major version than the nodes."""
     found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
     return bool(found and _major(found) not in {None, str(cluster.project.spec.postgres)})
-
-
-def note_placeholder(root: Path, state: Record) -> Record:
-    """Record the present volume that stands in for the data: `docker compose down --volumes` deletes it."""
-    assert state.override
-    with connect_client() as docker:
-        created = docker.volume_created(_placeholder(state.override))
-    return replace(state, placeholder=created).save(root) if created and created != state.placeholder else state
-
-
-def _placeholder(lines: Override) -> str:
-    return f"{lines.project.name}_haop-empty"
 
 
 def _note(code: str, message: str) -> Finding:
@@ -130,19 +119,13 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
         yield _note("lines-missing", f"{missing}; before the next docker compose up, run: haop adopt {service}")
 
 
-def _data_kept(state: Record, created: str | None) -> Iterator[Finding]:
-    if state.placeholder in {"", created}:
-        return
-    if not created or SYSTEM_CLOCK.now() - datetime.fromisoformat(created) < _REMOVAL_SHOWN:
-        yield _note(
-            "data-kept",
-            "docker compose down --volumes has deleted no data of the database; for an empty one: haop adopt --afresh",
-        )
-
-
 def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[Finding]:
     spec, image = cluster.project.spec, _declared_image(cluster.project.root, lines)
-    if not image or image in {state.image, node_image(spec)} or tag_of(image) == tag_of(node_image(spec)):
+    if (
+        not image
+        or image in {state.image, node_image(spec)}
+        or ("@" not in image and tag_of(image) == tag_of(node_image(spec)))
+    ):
         return
     named = re.search(r"(?:^|pg)(\d\d)(?!\d)", (tag_of(image) or "").rpartition(":")[2])
     major = int(named[1]) if named else spec.postgres

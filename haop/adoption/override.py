@@ -137,7 +137,7 @@ def rewrite(override: Override, root: Path) -> Override:
 def for_present_service(override: Override, volume: str) -> Override:
     """The lines, for a service that may have got another mount point or other networks since they were lost."""
     config = application.service(override.project, override.service)
-    mounts = [f"haop-empty:{mount['target']}" for mount in _mounts_of(config, override, volume)]
+    mounts = [f"haop-empty:{mount['target']}" for mount in mounts_of(config, volume)]
     text = _VOLUMES.sub(lambda _: json.dumps(mounts), override.text) if mounts else override.text
     networks = "default, " if config.get("networks") == {"default": None} else ""
     return replace(override, text=_NETWORKS.sub(f"{networks}haop-cluster", text))
@@ -159,9 +159,8 @@ def network(override: Override) -> str:
     return str(found["networks"][next(own)]["name"])
 
 
-def _mounts_of(config: Mapping[str, Any], override: Override, volume: str) -> list[Mapping[str, Any]]:
-    mounts = config.get("volumes", ())
-    return [each for each in mounts if volume in {each.get("source"), f"{override.project.name}_{each.get('source')}"}]
+def mounts_of(config: Mapping[str, Any], volume: str) -> list[Mapping[str, Any]]:
+    return [mount for mount in config.get("volumes", ()) if mount.get("source") == volume]
 
 
 def _verify(override: Override, volume: str) -> None:
@@ -172,7 +171,7 @@ def _verify(override: Override, volume: str) -> None:
         raise HaopError(f"Compose cannot read haop's lines in {override.file}: {error.message}", hint=hint) from error
     if "io.haop.guest" not in merged.get("labels", {}):
         raise HaopError(f"Compose ignores haop's lines in {override.file}", hint=hint)
-    if _mounts_of(merged, override, volume):
+    if mounts_of(merged, volume):
         raise HaopError(
             f"{override.service} mounts {volume} twice", hint="remove its second mount from your Compose file"
         )

@@ -31,8 +31,7 @@ from haop.upgrade import databases
 
 # A password in a URL, or in a connection string of libpq, JDBC or .NET.
 _EMBEDDED = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
-# Such a variable may have the same text as a weak password, which could then never be changed.
-_NO_PASSWORD = re.compile(r"(?i).*(user|name|db|database|host|hostname)")
+_NAMES_A_SECRET = re.compile(r"(?i)pass|pwd|secret|^$")  # a file of `secrets` has no name here
 _SECRET_BYTES = 4096
 
 
@@ -40,12 +39,8 @@ def candidates(values: Iterable[str]) -> Iterator[str]:
     """The values of variables, and the passwords within them."""
     for value in values:
         yield value
-        yield from _embedded(value)
-
-
-def _embedded(value: str) -> Iterator[str]:
-    for embedded in (found[1] for pattern in _EMBEDDED if (found := pattern.search(value))):
-        yield from (embedded, unquote(embedded))
+        for embedded in (found[1] for pattern in _EMBEDDED if (found := pattern.search(value))):
+            yield from (embedded, unquote(embedded))
 
 
 def of_stack(cluster: Cluster) -> list[str]:
@@ -58,15 +53,16 @@ def of_stack(cluster: Cluster) -> list[str]:
     if state and state.override:
         with suppress(HaopError, OSError):
             found = application.configuration(state.override.project)
-            variables += [pair for each in found["services"].values() for pair in each.get("environment", {}).items()]
+            pairs = (pair for each in found["services"].values() for pair in each.get("environment", {}).items())
+            variables += [(name, value.replace("$$", "$")) for name, value in pairs if value]
             variables += [("", _read(each["file"])) for each in found.get("secrets", {}).values() if "file" in each]
-    possible = (
-        each
-        for name, value in variables
-        if value and not name.startswith("HAOP_")
-        for each in (_embedded(value) if _NO_PASSWORD.fullmatch(name) else candidates([value]))
-    )
-    return [*dict.fromkeys(possible)]
+    # A weak password may be such a word, too, as in DB_TYPE=postgres. It could then never be changed.
+    spec = cluster.project.spec
+    words = {SUPERUSER, "postgresql", spec.owner, spec.database, spec.sidecars[PrimaryEndpoint.name].guest_of}
+    own = ((name, value) for name, value in variables if value and not name.startswith("HAOP_"))
+    return [
+        *dict.fromkeys(candidates(value for name, value in own if value not in words or _NAMES_A_SECRET.search(name)))
+    ]
 
 
 def _read(path: str) -> str:
@@ -87,8 +83,13 @@ def follow(cluster: Cluster, *, may_set: bool) -> None:
         wanted = {role: of_env[role] for role in stored}
         if differing := [role for role in stored if not roles.matches(stored[role], role, of_env[role])]:
             held = of_stack(cluster)
+            # Without its containers haop does not see the variables that the stack gets from a shell.
+            is_down = not cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
             for role in differing:
-                fallback = before[role] if role in before and (before[role] in held or not may_set) else of_env[role]
+                stays = role in before and (
+                    before[role] in held or not may_set or (is_down and of_env[role] not in held)
+                )
+                fallback = before[role] if stays else of_env[role]
                 wanted[role] = next((each for each in held if roles.matches(stored[role], role, each)), fallback)
         _remember(cluster, {role: password for role, password in wanted.items() if password != of_env[role]})
         if may_set and (changed := roles.ensure_passwords(link, wanted)):

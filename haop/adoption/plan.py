@@ -84,6 +84,7 @@ def plan(
         raise Refused(f"--stop-with-stack: {obstacle}", hint="leave that option out")
     check_version()
     config = _config(old) if in_place else {}
+    old = replace(old, image_name=config.get("image", old.image_name))  # Podman writes it out
     known = known_passwords(old, server, options.passwords)
     reasons = problems.of_server(old, server, options.nodes, known)
     database = problems.application_database(old, server, options.database)

@@ -8,9 +8,10 @@ from haop.backup.service import BackupService
 from haop.cluster import Cluster, adopted_volume
 from haop.engines.base import ignore_event
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.guard import process
+from haop.guard import application_stack, process
 from haop.model.server import Role
 from haop.operations import down, failover, render, status, up
+from haop.project import losses
 from haop.project.audit import audited
 from haop.system.progress import Progress
 
@@ -53,8 +54,8 @@ def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessm
             for name in down.stop_order(cluster, others):
                 if name in others:
                     cluster.engine.stop(name)
-            restorable(cluster).activate_restored_data(node, node)
             kept = adopted_volume.run(cluster, others[0], "set-aside") if others else ""
+            restorable(cluster).activate_restored_data(node, node)
         assessment = _start(cluster, progress)
         if Archive.name in spec.sidecars:
             backups.take_first_backup(cluster, progress)
@@ -71,6 +72,7 @@ def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessmen
     if not _others_with_data(cluster, node):
         raise Refused("no other node has data: these files are the only ones", hint="haop adopt --use-files")
     with audited(cluster.project, "adopt --discard-files", node=node):
+        complete = () if losses.read(cluster.project) else application_stack.complete_nodes(cluster.project)
         cluster.runtime.stop(node)
         with progress.step(f"delete the files in the volume of {node}"):
             adopted_volume.run(cluster, node, "discard")
@@ -78,7 +80,8 @@ def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessmen
             return _start(cluster, progress)
         except NoPrimary:  # that node was the primary
             with progress.step("promote a standby"):
-                failover.execute(cluster, None, ignore_event)
+                if failover.execute(cluster, None, ignore_event).node in complete:
+                    losses.forget(cluster.project)  # without the primary's disk, the failover cannot know that
         return up.up(cluster, progress)
 
 

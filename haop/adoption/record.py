@@ -312,7 +312,7 @@ class Record:
     dump: Dump | None = None
     postgres: int | None = None  # the cluster's first version; older releases did not record it
     image: str = ""  # of the old container, as the user wrote it; the same
-    placeholder: str = ""  # when the volume was created that the service has in place of the data
+    is_marked: bool = False  # see `haop.adoption.placeholder`
     prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
     done: bool = False

@@ -59,8 +59,8 @@ def follow(cluster: Cluster, state: Record, progress: Progress) -> bool:
         state_file.replace(path, text.encode(), mode=stat.S_IMODE(path.stat().st_mode))
         moved = replace(lines, project=project, file=_moved(lines.file, old, new), copy=_copy(lines, root))
         taken = replace(state.taken, volume=_moved(state.taken.volume, old, new))
-        placeholder = state.placeholder if project.name == lines.project.name else ""
-        replace(state, override=override.rewrite(moved, root), taken=taken, placeholder=placeholder).save(root)
+        is_marked = state.is_marked and project.name == lines.project.name  # else it has another volume
+        replace(state, override=override.rewrite(moved, root), taken=taken, is_marked=is_marked).save(root)
     return True
 
 

@@ -48,6 +48,7 @@ PLAIN_DEFAULTS = {
     "tcp_keepalives_interval": "0",
 }
 _LOGS_LOCK_WAITS_SINCE = 19
+_SECRET_SETTING, _HIDDEN = re.compile(r".*\..*(pass|secret|key|token).*"), "(not shown)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -184,6 +185,11 @@ def carried_settings(server: OldServer, nodes: int) -> tuple[dict[str, str], lis
     if not server.checksums:
         kept["wal_log_hints"] = "on"
     return kept, dropped
+
+
+def shown_settings(spec: ClusterSpec) -> dict[str, str]:
+    """The carried settings, without the values that seem to be secret."""
+    return {name: _HIDDEN if _SECRET_SETTING.fullmatch(name) else value for name, value in spec.parameters.items()}
 
 
 def _owner(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
@@ -440,6 +446,7 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
     """Remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
     outdated = [database.name for database in server.databases if not database.collation_matches]
+    hidden = [name for name in spec.parameters if _SECRET_SETTING.fullmatch(name)]
     unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]
     return applicable(
         (
@@ -474,6 +481,12 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
                 else "before PostgreSQL 17 they do not follow a switchover or a failover"
             ),
             None,
+        ),
+        (
+            bool(hidden),
+            "secret-settings",
+            f"haop.toml and the folder stack get the values of {', '.join(hidden)}",
+            "if they are secret, keep both out of git",
         ),
         (
             bool(dropped),

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from haop.adoption import application, findings, override
+from haop.adoption import application, findings, override, placeholder
 from haop.adoption.container import connect_client
 from haop.adoption.record import Record
 from haop.cluster import Cluster
@@ -29,5 +29,5 @@ def renew(cluster: Cluster, progress: Progress) -> None:
             with suppress(HaopError):
                 cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new one
             ENDPOINT.after_up(cluster, progress)
-    if not state.placeholder:
-        findings.note_placeholder(root, state)
+    if not state.is_marked:
+        placeholder.mark(cluster, state)

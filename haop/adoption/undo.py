@@ -9,9 +9,9 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
-from haop.adoption import application, dump, override, renamed
+from haop.adoption import application, dump, override, placeholder, renamed
 from haop.adoption.container import OldContainerClient, connect_client
-from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Record
+from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override, Record
 from haop.backup.repository import local_time
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
@@ -20,6 +20,7 @@ from haop.model.authentication import ADMIN
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
 from haop.postgres.roles import READER
+from haop.project import STATE
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -51,6 +52,7 @@ def plan(cluster: Cluster) -> Record:
         raise Refused(message, hint="save what you need with pg_dump; then haop down, haop adopt --undo")
     if state.override:
         renamed.require_in_place(state.override, root)
+        _require_mount(state.override, state.taken, root)
     if not state.override:
         with connect_client() as docker:
             try:
@@ -59,6 +61,15 @@ def plan(cluster: Cluster) -> Record:
                 hint = "create a container on a new volume, and restore a pg_dumpall into it"
                 raise Refused(f"the old container {state.container} no longer exists", hint=hint) from error
     return state
+
+
+def _require_mount(lines: Override, taken: AdoptedVolume, root: Path) -> None:
+    """With another volume, as after a rename of the project, the single container would create an empty database."""
+    with suppress(CommandFailed):  # the start reports that
+        if not override.mounts_of(override.service_without_lines(lines, root / STATE), taken.volume):
+            hint = f"mount it at {taken.mount}"
+            hint += "" if taken.volume.startswith("/") else f", with name: {taken.volume} and external: true"
+            raise Refused(f"in your Compose files, {lines.service} does not mount {taken.volume}", hint=hint)
 
 
 def _require_same_version(cluster: Cluster, state: Record) -> None:
@@ -127,7 +138,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
                 own = (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER, ADMIN)
                 docker.drop_roles(old, own, created)
             if state.override:
-                docker.remove_volume(f"{state.override.project.name}_haop-empty")
+                docker.remove_volume(placeholder.name(state.override))
             if cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, report=lambda _: None)
             if state.dump and not state.moved:

@@ -1,6 +1,6 @@
 """Runs `adopted.sh` on the volume of a stopped node: its owner may have put other files there."""
 
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 
 from haop.cluster import Cluster
@@ -20,6 +20,13 @@ def run(cluster: Cluster, node: str, *arguments: str) -> str:
             return b"".join(output).decode(errors="replace").strip()
     except HaopError as error:
         raise HaopError(f"in the volume of {node}: {error.message.partition(': ')[2] or error.message}") from error
+
+
+def count_stop(cluster: Cluster) -> None:
+    """Call before the whole cluster stops."""
+    for node in cluster.project.spec.adopted:
+        with suppress(HaopError):  # it does not run, or has the scripts of an earlier release
+            cluster.runtime.containers(node).execute(node, "sh", "/etc/haop/adopted.sh", "stop")
 
 
 def put_back(cluster: Cluster) -> str | None:

@@ -4,7 +4,7 @@ import docker
 from docker.utils import parse_repository_tag
 
 from haop.docker.compose import pull
-from haop.docker.engine import translate_errors
+from haop.docker.engine import podman_version, translate_errors
 from haop.errors import CommandFailed
 
 _DEFAULTS = ("docker.io/", "library/")  # Podman writes them, Docker does not
@@ -23,13 +23,14 @@ def tag_of(reference: str) -> str | None:
 def published_digest(client: docker.APIClient, name: str, image: str) -> str | None:
     """The digest of an image in the repository of `name`; None if it did not come from there, or that is unknown.
 
-    The containerd store also gives a digest to an image that was built here. Then only the registry can tell; a pull by
-    digest transfers nothing, and cannot get a stranger's image of that name.
+    The containerd store and Podman also give a digest to an image that was built here. Then only the registry can
+    tell; a pull by digest transfers nothing, and cannot get a stranger's image of that name.
     """
     repository = parse_repository_tag(name.partition("@")[0])[0]
     with translate_errors(f"inspect the image {name}"):
         known = client.inspect_image(image)["RepoDigests"] or ()  # type: ignore[no-untyped-call]
         is_certain = "containerd.snapshotter" not in str(client.info().get("DriverStatus"))
+    is_certain = is_certain and not podman_version(client)
     own = (each.partition("@")[2] for each in known if _short(each.partition("@")[0]) == _short(repository))
     if (digest := next(own, None)) and not is_certain:
         try:

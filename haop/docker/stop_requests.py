@@ -4,6 +4,7 @@ import signal
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from datetime import UTC, datetime
 
 from haop.docker.containers import ADOPTED, GUEST
 from haop.docker.engine import connect, translate_errors
@@ -32,18 +33,19 @@ def stop_requests(project: str, names: Sequence[str], until: threading.Event) ->
                 yield name, Request.REPLACE
 
 
-def guest_requests(cluster: str, until: threading.Event) -> Iterator[Request]:
-    """The same for the endpoint in an application's project. The first is a start: one may have been missed."""
+def guest_requests(cluster: str, until: threading.Event) -> Iterator[tuple[Request, datetime]]:
+    """The same for the endpoint in an application's project, with their times. The first start may be none."""
     filters = {"label": [f"{GUEST}={cluster}", "com.docker.compose.oneoff=False"], "event": ["kill", "start"]}
     with closing(connect()) as client, translate_errors("read Docker's events"):
         stream = client.events(decode=True, filters=filters)
         threading.Thread(target=close_when, args=(stream, until), daemon=True).start()
-        yield Request.START
+        yield Request.START, datetime.now(UTC)
         for event in stream:
             attributes = event["Actor"]["Attributes"]
             if attributes.get(ADOPTED) != attributes.get(_PROJECT):  # another project of the same files
                 continue
+            at = datetime.fromtimestamp(event["timeNano"] / 1e9, UTC)
             if event["Action"] == "start":
-                yield Request.START
+                yield Request.START, at
             elif attributes.get("signal") == str(int(signal.SIGINT)):
-                yield Request.STOP
+                yield Request.STOP, at

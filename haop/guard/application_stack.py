@@ -22,7 +22,6 @@ from haop.postgres import control, replication
 from haop.project import Project, guard_hold
 from haop.project.audit import audited
 from haop.system import state_file
-from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import meanwhile, wait_until
 
 _LOG = logging.getLogger(__name__)
@@ -40,9 +39,12 @@ def is_followed(project: Project) -> bool:
 
 def stopped_at(project: Project) -> datetime | None:
     """When the nodes were stopped with the stack; None if they have been started since."""
-    with suppress(OSError, ValueError):
-        return datetime.fromisoformat(_record(project).read_text(encoding="utf-8"))
-    return None
+    return datetime.fromisoformat(words[0]) if (words := _read(project)) else None
+
+
+def complete_nodes(project: Project) -> list[str]:
+    """The nodes that had every commit at that stop."""
+    return _read(project)[1:]
 
 
 def forget(project: Project) -> None:
@@ -59,56 +61,68 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set or Docker stops."""
     from haop.docker.stop_requests import guest_requests  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-    for request in guest_requests(cluster.project.spec.name, until):
+    for request, at in guest_requests(cluster.project.spec.name, until):
         if request is Request.START:
             _start(cluster)
         elif cluster.project.spec.stops_with_stack and not until.wait(_ENGINE_SECONDS):
             _tell(cluster, "stopping")
             try:
                 with meanwhile(lambda: _tell(cluster, "stopping"), repeat(_BEAT_SECONDS), name="stop of the nodes"):
-                    result = _stop(cluster)
+                    result = _stop(cluster, at)
             except (HaopError, OSError) as error:
                 result = f"nodes may still run, so a copy of the volume is not safe: {error}"
+            if not result:
+                continue
             _LOG.info("the application's stack stops: %s", result)
             _tell(cluster, "stopped", result)
 
 
 @contextmanager
 def _acting(project: Project) -> Iterator[None]:
-    """Take the right to move the primary, after the guard's present action.
-
-    Raises:
-        Refused: a command has it.
-    """
+    """Take the right to move the primary, after the guard's present action or a command."""
     with ExitStack() as held:
-
-        def acquire() -> bool:
-            if command := guard_hold.command(project):
-                raise Refused(f"haop {command} is running")
-            return held.enter_context(guard_hold.guard_may_act(project))
-
-        wait_until(acquire, deadline=_ACTION_SECONDS, pause=0.1, waiting_for="the guard's present action")
+        wait_until(
+            lambda: held.enter_context(guard_hold.guard_may_act(project)),
+            deadline=_ACTION_SECONDS,
+            pause=0.2,
+            waiting_for="a command of haop, or the guard's present action, to end",
+        )
         yield
 
 
-def _stop(cluster: Cluster) -> str:
-    """Stop the sidecars, the primary, and the standbys once they have its WAL. Returns the result, as a sentence."""
+def _runs_since(cluster: Cluster, at: datetime) -> bool:
+    """Whether the endpoint runs, and was started after that time."""
+    found = cluster.runtime.containers(_ENDPOINT).inspect(_ENDPOINT)
+    return bool(found and found["State"]["Running"] and datetime.fromisoformat(found["State"]["StartedAt"]) > at)
+
+
+def _stop(cluster: Cluster, at: datetime) -> str | None:
+    """Stop the sidecars, the primary, and the standbys once they have its WAL.
+
+    Returns:
+        The result, as a sentence; None if the endpoint has been started again since it was asked to stop.
+    """
     project, spec = cluster.project, cluster.project.spec
-    with _acting(project), audited(project, "guard stop with stack") as outcome:
+    with audited(project, "guard stop with stack") as outcome, _acting(project):
+        if _runs_since(cluster, at):
+            outcome.detail = "the endpoint runs again; the nodes were not stopped"
+            return None
         if not ((pause := guard_hold.paused(project)) and not pause.until):
             guard_hold.pause(project, None, guard_hold.STOPPED)
-        state_file.replace(_record(project), SYSTEM_CLOCK.now().isoformat())
+        state_file.replace(_record(project), at.isoformat())
+        adopted_volume.count_stop(cluster)
         nodes, status = [node.name for node in spec.nodes], cluster.engine.observe()
         possible = [each.name for each in status.primaries] or [*filter(cluster.may_be_primary, nodes)]
         primary = possible[0] if len(possible) == 1 else None
-        complete = {primary}
+        complete = {primary} if primary else set()
         for name in down.stop_order(cluster, nodes):
-            if name in spec.adopted and primary and name != primary and status.streams(name):
+            if name in nodes and primary and name != primary and status.streams(name):
                 complete |= {name} if _has_all_wal(cluster, name, primary) else set()
             if name in nodes:
                 cluster.engine.stop(name)
             elif name not in spec.guests:
                 cluster.runtime.stop(name)
+        state_file.replace(_record(project), " ".join([at.isoformat(), *complete]))
         outcome.detail = "the nodes have stopped; the volume is at rest, and has every commit"
         for name in spec.adopted.keys() - complete:
             why = f"{name} was not following the primary{f' {primary}' if primary else ''} when the stack was stopped"
@@ -134,14 +148,11 @@ def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:
 def _start(cluster: Cluster) -> None:
     """Once the endpoint runs again, start what was stopped with it, and connect the nodes to its project's networks."""
     project, runtime = cluster.project, cluster.runtime
-    endpoint, pause = runtime.containers(_ENDPOINT).inspect(_ENDPOINT), guard_hold.paused(project)
-    if not (endpoint and endpoint["State"]["Running"]) or (pause and pause.why == guard_hold.REPLACING):
-        return
     if not (since := stopped_at(project)):
         for node in project.spec.nodes if project.spec.compose.networks and not guard_hold.reason(project) else ():
             runtime.reconnect(node.name)
         return
-    if datetime.fromisoformat(endpoint["State"]["StartedAt"]) < since:
+    if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == guard_hold.REPLACING):
         return
     try:
         with _acting(project), audited(project, "guard start with stack"):
@@ -156,7 +167,7 @@ def _start(cluster: Cluster) -> None:
         problem = f"the nodes were not started: {error.message}; {error.hint or 'in your folder: haop up'}"
         _LOG.warning("%s", problem)
         _tell(cluster, "say", problem)
-        if not isinstance(error, Refused) or guard_hold.command(project):
+        if not isinstance(error, Refused):
             raise  # it is tried again
 
 
@@ -172,6 +183,12 @@ def _tell(cluster: Cluster, *arguments: str) -> None:
 
 def _note(cluster: Cluster) -> PurePosixPath:
     return PurePosixPath(layout(cluster.project.spec.postgres).mount, _INCOMPLETE)
+
+
+def _read(project: Project) -> list[str]:
+    with suppress(OSError):
+        return _record(project).read_text(encoding="utf-8").split()
+    return []
 
 
 def _record(project: Project) -> Path:

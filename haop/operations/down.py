@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from haop.cluster import Cluster, trends
+from haop.cluster import Cluster, adopted_volume, trends
 from haop.cluster.feature import features, stop_features
 from haop.errors import Refused
 from haop.model import external_files
@@ -39,6 +39,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
         return ()
     with audited(cluster.project, "down --volumes" if volumes else "down") as outcome:
         outcome.detail = f"stopped {', '.join(order)}" if order else "nothing was running"
+        adopted_volume.count_stop(cluster)
         for name in order:
             with progress.step(f"stop {name}"):
                 if name in nodes:

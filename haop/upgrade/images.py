@@ -35,7 +35,7 @@ def newest(containers: "Containers", name: str, progress: Progress, *, may_pull:
         return Image(name, before)
     # A registry may have a stranger's image of that name.
     if before and not published_digest(containers.client, name, before):
-        return Image(name, before, remark=f"the image {name} was not found in a registry, so it was not pulled")
+        return Image(name, before, remark=f"the image {name} came from no registry that answers, so it was not pulled")
     return _pulled(containers, name, progress)
 
 
@@ -62,6 +62,12 @@ def successor(containers: "Containers", pinned: str, progress: Progress) -> Imag
         return replace(own, remark=error.message, failure=error)
     if found.failure or found.id == own.id or not digests:
         return replace(own, remark=found.remark, failure=found.failure)
+    majors = [
+        [each for each in containers.image_environment(image.id) if each.startswith("PG_MAJOR=")]
+        for image in (own, found)
+    ]
+    if majors[0] != majors[1]:  # as with the tag latest
+        return replace(own, remark=f"{tag} has another major version by now; name an image: haop upgrade --image")
     return Image(f"{tag}@{digests[0]}", found.id)
 
 

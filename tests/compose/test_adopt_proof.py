@@ -6,7 +6,7 @@ import pytest
 
 from haop.adoption import proof, rules
 from tests.compose.application import Stack
-from tests.compose.stacks import docker, leftovers
+from tests.compose.stacks import docker, inspect, leftovers
 from tests.guard.conftest import await_primary, await_watching
 
 SHOP = ("POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret")
@@ -80,7 +80,7 @@ def test_application_sees_the_same_server_on_either_node(haop, folder):
             after = json.loads(stack.sql(SETTINGS))
             assert {name for name in settings if settings[name] != after[name]} <= NEEDED
             assert stack.sql(REACH) == reach
-            assert docker("inspect", "--format", "{{.HostConfig.Memory}}", f"{stack.name}-ha-{primary}-1") == str(2**29)
+            assert inspect(stack.cluster, primary)["HostConfig"]["Memory"] == 2**29
             if primary == "db1":
                 await_watching(stack.cluster)
                 stack.cluster.runtime.kill("db1")

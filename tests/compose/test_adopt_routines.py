@@ -65,6 +65,21 @@ def running_nodes(stack):
     return docker("ps", "--quiet", "--filter", f"name={stack.name}-ha-db").split()
 
 
+def assert_incomplete_volume_is_named(haop, stack):
+    if support.primary_of(stack.cluster) == "db1":
+        succeed(haop, "switchover", "--yes")
+    succeed(haop, "guard", "pause")
+    stack.cluster.runtime.stop("db1")
+    stack.compose("stop")
+    assert "INCOMPLETE" in stack.log()
+    assert (stack.folder / "pg/INCOMPLETE.txt").exists()
+    assert "volume-incomplete" in findings(haop)
+    stack.compose("start")
+    assert stack.await_sql(ROWS) == "1001"
+    assert "guard-paused" in findings(haop)
+    wait_until(lambda: not (stack.folder / "pg/INCOMPLETE.txt").exists(), deadline=30, waiting_for="db1 to start")
+
+
 def test_cold_copies_are_complete_and_can_be_put_back(haop, folder):
     (folder / "backups").mkdir()
     with on_a_folder(folder) as stack:
@@ -82,6 +97,7 @@ def test_cold_copies_are_complete_and_can_be_put_back(haop, folder):
         copy(stack, "standby")
         stack.compose("up", "--detach", "--wait")
         assert stack.await_sql(f"DELETE FROM orders WHERE id > 10; {ROWS}") == "20"
+        assert "data-kept" not in findings(haop)
         await_healthy(stack.cluster)
 
         for name, rows in (("standby", "2000"), ("before", "1000")):
@@ -101,6 +117,11 @@ def test_cold_copies_are_complete_and_can_be_put_back(haop, folder):
         stack.sql("INSERT INTO orders VALUES (0)")
         succeed(haop, "restore-point", "after-the-copy")
         stack.compose("stop")
+        subprocess.run(("cp", "-a", "before/.", "pg"), cwd=folder, check=True)
+        succeed(haop, "adopt", "--discard-files", "--yes")
+        assert support.primary_of(stack.cluster) == "db1", "its own data were beside the copy"
+        stack.compose("up", "--detach", "--wait")
+        stack.compose("stop")
         put_back(stack, "standby")
         succeed(haop, "adopt", "--discard-files", "--yes")
         stack.compose("up", "--detach", "--wait")
@@ -108,18 +129,7 @@ def test_cold_copies_are_complete_and_can_be_put_back(haop, folder):
         succeed(haop, "restore", "--to-name", "after-the-copy", "--yes")
         assert stack.sql(ROWS) == "1001"
 
-        if support.primary_of(stack.cluster) == "db1":
-            succeed(haop, "switchover", "--yes")
-        succeed(haop, "guard", "pause")
-        stack.cluster.runtime.stop("db1")
-        stack.compose("stop")
-        assert "INCOMPLETE" in stack.log()
-        assert (folder / "pg/INCOMPLETE.txt").exists()
-        assert "volume-incomplete" in findings(haop)
-        stack.compose("start")
-        assert stack.await_sql(ROWS) == "1001"
-        assert "guard-paused" in findings(haop)
-        wait_until(lambda: not (folder / "pg/INCOMPLETE.txt").exists(), deadline=30, waiting_for="db1 to start")
+        assert_incomplete_volume_is_named(haop, stack)
 
 
 def test_hot_copy_that_is_put_back_is_not_overruled(haop, folder):
@@ -145,6 +155,15 @@ def test_hot_copy_that_is_put_back_is_not_overruled(haop, folder):
         assert stack.sql(ROWS) == "1000"
         fail_over(stack)
         assert stack.await_sql(ROWS) == "1000"
+
+        # Unpacked over the files, so that the inodes stay.
+        copy(stack, "in-place")
+        stack.sql("DELETE FROM orders WHERE id > 10")
+        succeed(haop, "down")
+        subprocess.run(("cp", "-a", "in-place/.", "pg"), cwd=folder, check=True)
+        assert ((done := haop("up")).code, "--use-files" in done.err) == (2, True), done
+        succeed(haop, "adopt", "--discard-files", "--yes")
+        assert stack.sql(ROWS) == "10"
 
 
 def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
@@ -198,6 +217,8 @@ def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
         assert haop("adopt", "--afresh").code == 2
         assert stack.sql(ROWS) == "1000"
 
+        stack.edit("PASSWORD: secret", "PASSWORD: an$$other")
+        stack.compose("up", "--detach", "--wait")
         succeed(haop, "adopt", "--afresh", "--yes")
         assert stack.sql("SELECT seed, to_regclass('orders'), to_regrole('clerk') FROM seeds") == "7||clerk"
         assert stack.sql("SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE datallowconn") == (
@@ -207,7 +228,7 @@ def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
         assert "data-kept" not in findings(haop)
         fail_over(stack)
 
-        run = ("run", "--rm", "-T", "-e", "PGPASSWORD=secret", "db")
+        run = ("run", "--rm", "-T", "-e", "PGPASSWORD=an$other", "db")
         assert stack.compose(*run, "psql", "-h", "db", "-U", "shop", "-Atc", "TABLE seeds") == "7"
         assert stack.attempt(*run, "sh", "-c", "exit 9").returncode == 9
 

@@ -39,7 +39,7 @@ def test_lines_that_the_user_has_added_since_the_adoption_stay(planned, file, mo
     ("service", "reason"),
     [
         ({}, "Compose ignores haop's lines"),
-        ({"labels": {"io.haop.guest": "shop"}, "volumes": [{"source": "data"}]}, "db mounts shop_data twice"),
+        ({"labels": {"io.haop.guest": "shop"}, "volumes": [{"source": "shop_data"}]}, "db mounts shop_data twice"),
     ],
 )
 def test_file_is_as_before_if_the_lines_do_not_have_their_effect(planned, file, monkeypatch, service, reason):

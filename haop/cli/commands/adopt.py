@@ -217,7 +217,7 @@ def _name(plan: "Adoption | Record") -> str:
 
 def _plan_lines(plan: "Adoption") -> list[str]:
     """The plan as text."""
-    from haop.adoption.rules import PLAIN_DEFAULTS
+    from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
     from haop.model.config.spec import node_image
     from haop.model.text import elapsed_seconds
 
@@ -250,7 +250,7 @@ def _plan_lines(plan: "Adoption") -> list[str]:
         file = Path(override.file).name
         how = f"new file {file}" if not override.copy else f"appended to {file} (a copy stays in {override.copy})"
         lines += ["", f"{how}:", *(f"  + {line}" for line in override.text.splitlines())]
-    if own := [f"{key} = {value}" for key, value in spec.parameters.items() if PLAIN_DEFAULTS.get(key) != value]:
+    if own := [f"{key} = {value}" for key, value in shown_settings(spec).items() if PLAIN_DEFAULTS.get(key) != value]:
         carried = ", ".join(own)
         lines += ["", f"settings kept: {carried}"]
     if plan.remarks:
@@ -277,6 +277,7 @@ def _document(root: Path, plan: "Adoption | Record", *, done: bool) -> dict[str,
     from dataclasses import asdict
 
     from haop.adoption.record import Adoption
+    from haop.adoption.rules import shown_settings
 
     document: dict[str, Any] = {
         "schema": "haop.adopt/1",
@@ -300,7 +301,7 @@ def _document(root: Path, plan: "Adoption | Record", *, done: bool) -> dict[str,
             "owner": spec.owner,
             "nodes": [{"name": node.name, "port": node.port} for node in spec.nodes],
             "stop_with_stack": spec.stops_with_stack,
-            "parameters": dict(spec.parameters),
+            "parameters": shown_settings(spec),
             "passwords": [account.name for account in plan.accounts],
             "remarks": [asdict(remark) for remark in plan.remarks],
         }

@@ -83,9 +83,9 @@ def password_differs(facts: Facts) -> Results:
     for node, server in facts.servers.items():
         if isinstance(server, Gap) and REJECTED in server.why:
             hint = "haop up sets it, if haop knows the previous one; if not, restore .env from your backup"
-            yield error(
-                f"the password of postgres on {node} does not match POSTGRES_PASSWORD in .env", node=node, hint=hint
-            )
+            is_own = not isinstance(facts.secrets, Gap) and facts.secrets.admin_user == ADMIN
+            role, key = (ADMIN, ADMIN_KEY) if is_own else ("postgres", "POSTGRES_PASSWORD")
+            yield error(f"the password of {role} on {node} does not match {key} in .env", node=node, hint=hint)
     if not (primary := _primary(facts)) or isinstance(facts.secrets, Gap):
         return
     for role, (key, password) in _expected_passwords(facts, facts.secrets).items():

@@ -11,14 +11,18 @@ inode_of_count() {  # nothing where inodes may change by themselves, as on NFS o
     case $(stat -f -c %T "$place") in ext* | xfs | btrfs | zfs | f2fs | tmpfs) stat -c '%i %W' "$count" ;; esac
 }
 
-is_put_back() {
-    if [ "$(cat "$data.fence" 2>/dev/null)" = put-back ]; then return; fi
-    if [ "$starts" = 0 ]; then return 1; fi
-    if [ "$former" ] && has_data "$former"; then return; fi  # a copy from before the adoption
+has_other_count() {
     if [ ! -s "$count" ]; then has_data "$data"; return; fi  # an empty volume gets a clone
     if [ "$(cat "$count")" -lt "$starts" ]; then return; fi
     if [ "$(cat "$count")" -gt "$starts" ] || [ -z "$inode" ] || [ "$inode" = "$(inode_of_count)" ]; then return 1; fi
     has_data "$data" && ! pg_controldata -D "$data" | grep -q '^Database cluster state: *shut down'
+}
+
+is_put_back() {
+    if [ "$(cat "$data.fence" 2>/dev/null)" = put-back ]; then return; fi
+    if [ "$starts" = 0 ]; then return 1; fi
+    if [ "$former" ] && has_data "$former"; then return; fi  # a copy from before the adoption
+    has_other_count
 }
 
 replace_file() {  # path, text: atomically, and on the disk when it returns
@@ -49,6 +53,8 @@ examine() {
     replace_file "$data.fence" put-back
     echo put-back
 }
+
+stop() { is_put_back || count_start; }
 
 start() {
     if is_put_back; then

@@ -21,6 +21,7 @@ stage() {
         mv "$data" "$staged"
     elif [ "$source" = "$former" ]; then
         write_note
+        if has_data "$staged"; then rm -r "$staged"; fi  # an earlier copy, which could not be recovered
         mkdir -p "$staged"
         if [ -e "$former/postgresql.auto.conf" ]; then mv "$former/postgresql.auto.conf" "$data.adopted.conf"; fi
         former_entries | while IFS= read -r path; do mv "$path" "$staged/"; done
@@ -76,7 +77,8 @@ discard() {
         former_entries | while IFS= read -r path; do rm -rf "$path"; done
         rm "$former/PG_VERSION"
     fi
-    rm -rf "$data" "$staged"
+    if has_other_count; then rm -rf "$data"; fi  # else a copy was unpacked beside the node's own data
+    rm -rf "$staged"
     count_start
     rm -f "$data.fence"
     flush "$place"
