@@ -38,8 +38,8 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     yield from _outdated_clients(cluster)
     for role in cluster.accounts.held_passwords:
         yield _note(
-            "password-held",
-            f"the application's variables have another password of {role} than .env; haop uses it, and keeps it",
+            code="password-held",
+            message=f"the application's variables have another password of {role} than .env; haop keeps it in use",
         )
     root = cluster.project.root
     if not ((state := Record.read(root)) and state.override and state.done):
@@ -55,7 +55,9 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         yield from _replaced(state.override, docker.of_service(state.override))
     if (at := placeholder.deleted_at(cluster, state)) and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN:
         advice = "for an empty one: haop adopt --afresh"
-        yield _note("data-kept", f"docker compose down --volumes has deleted no data of the database; {advice}")
+        yield _note(
+            code="data-kept", message=f"docker compose down --volumes has deleted no data of the database; {advice}"
+        )
     yield from _other_image(cluster, state, state.override)
 
 
@@ -65,7 +67,7 @@ def has_outdated_clients(cluster: Cluster) -> bool:
     return bool(found and _major(found) not in {None, str(cluster.project.spec.postgres)})
 
 
-def _note(code: str, message: str) -> Finding:
+def _note(*, code: str, message: str) -> Finding:
     return Finding(code=code, severity=Severity.INFO, message=message)
 
 
@@ -74,7 +76,8 @@ def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     if not any(node.service.put_back for node in status.nodes):
         yield _note(
-            "stopped-with-stack", "the nodes were stopped with your stack; to start: docker compose up --detach"
+            code="stopped-with-stack",
+            message="the nodes were stopped with your stack; to start: docker compose up --detach",
         )
     for name in cluster.project.spec.adopted:
         if status.node(name).service.state is State.STOPPED and (
@@ -116,7 +119,9 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
             hint=f"write them again: haop adopt {service}" if missing else f"docker compose up --detach {service}",
         )
     elif missing:
-        yield _note("lines-missing", f"{missing}; before the next docker compose up, run: haop adopt {service}")
+        yield _note(
+            code="lines-missing", message=f"{missing}; before the next docker compose up, run: haop adopt {service}"
+        )
 
 
 def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[Finding]:
@@ -134,9 +139,9 @@ def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[F
     ):  # upgraded; or adopted by an earlier release
         return
     yield _note(
-        "image-changed",
-        f"your Compose file has the image {image} for {lines.service}, but the nodes keep theirs; to change that: "
-        f"haop upgrade {f'--to {major} ' if major != spec.postgres else ''}--image {image}",
+        code="image-changed",
+        message=f"your Compose file has the image {image} for {lines.service}, but the nodes keep theirs; "
+        f"to change that: haop upgrade {f'--to {major} ' if major != spec.postgres else ''}--image {image}",
     )
 
 

@@ -251,7 +251,7 @@ def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection
         (
             bool(sharing),
             "shared-socket",
-            f"{', '.join(sharing)} uses its socket, where it needs a password afterwards, and haop finds none there",
+            f"{', '.join(sharing)} uses its socket, where it needs a password afterwards, and has none",
             "give it the password in a variable, such as PGPASSWORD",
         ),
     )

@@ -64,7 +64,7 @@ class EndpointFeature(Feature):
     def stop(self, cluster: Cluster) -> bool:
         """An adopted service must not wait for the guard: the command stops the nodes."""
         if cluster.project.spec.guests:
-            _run_command(cluster, PrimaryEndpoint.name, "stopped", "haop stops the cluster")
+            _run_command(cluster, PrimaryEndpoint.name, "stopped", "the cluster is being stopped")
         return False
 
     def forget_timelines(self, cluster: Cluster) -> None:

@@ -2,7 +2,7 @@
 
 announce() {
     if [ -z "${HAOP_ADOPTED:-}" ]; then return; fi
-    log_line LOG 'the data are in the cluster of haop, and stay after docker compose down --volumes; to start with an empty database: haop adopt --afresh'
+    log_line LOG "the data are in the cluster of haop, and stay after docker compose down --volumes; to start with an empty database: haop adopt --afresh"
     # haop has put that file there: "ADDRESS TIME". Until that time only the client with that address is admitted.
     if [ -e "$HAOP_SECRETS/admit" ]; then cp "$HAOP_SECRETS/admit" "$HAOP_STATE/"; fi
     # A line that the guard has left with `say`; only this script's output is the container's log.
@@ -17,7 +17,7 @@ await_nodes() {
     if [ -z "${HAOP_ADOPTED:-}" ]; then return; fi
     if [ "$(find "$HAOP_STATE/stopped" -mmin -2 2>/dev/null)" ]; then log_line LOG "$(cat "$HAOP_STATE/stopped")"; return; fi
     if ! grep -qsx yes "$HAOP_SECRETS/stop_with_stack"; then
-        log_line WARNING 'the nodes keep running, so a copy of the volume is not safe; to stop them: haop down'
+        log_line WARNING "the nodes keep running, so a copy of the volume is not safe; to stop them: haop down"
         return
     fi
     rm -f "$HAOP_STATE/stopped"
@@ -25,7 +25,7 @@ await_nodes() {
     until [ -s "$HAOP_STATE/stopped" ]; do
         if rm "$HAOP_STATE/stopping" 2>/dev/null; then silent=0; else silent=$((silent + 1)); fi
         if [ "$silent" -gt 100 ]; then
-            log_line WARNING 'the guard does not answer: the nodes may still run, so a copy of the volume is not safe; see: haop status'
+            log_line WARNING "the guard does not answer: the nodes may still run, so a copy of the volume is not safe; see: haop status"
             return
         fi
         sleep 0.1

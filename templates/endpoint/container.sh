@@ -17,7 +17,7 @@ link_clients() {
     done
 }
 
-# `docker compose run db COMMAND`, as with the image of the adopted service. haop calls this script as another user.
+# `docker compose run db COMMAND`, as with the image of the adopted service. For haop, this script runs as another user.
 if [ "$(id -u)" = 0 ] && [ "${1:-serve}" != serve ]; then
     case $1 in -*) set -- postgres "$@" ;; esac
     unset PGPASSFILE

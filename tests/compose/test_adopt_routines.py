@@ -1,6 +1,7 @@
 """What an owner does to an adopted stack by habit: copies of the volume, new passwords and files, other commands."""
 
 import json
+import re
 import shutil
 import subprocess
 from contextlib import contextmanager
@@ -12,6 +13,7 @@ from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, haop_subprocess, try_docker
 from tests.guard.conftest import await_healthy, await_primary, await_watching
+from tests.releases.versions import released
 
 SHOP = ("POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret")
 POSTGRES = ("POSTGRES_USER: postgres, POSTGRES_PASSWORD: first", "PGUSER: postgres, PGPASSWORD: first")
@@ -273,3 +275,33 @@ def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder
         finally:
             (folder / "in-a-volume-of-the-manager").rename(managed)
     assert try_docker("inspect", f"{stack.name}-db-1").returncode
+
+
+@pytest.mark.matrix_only
+def test_stack_that_the_last_release_adopted_gets_the_same_protection(haop, folder):
+    with released("4fa7e4e") as release, Stack(folder, 17, *POSTGRES).running() as stack:
+        release.run(folder, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
+        succeed(haop, "up", "--yes")
+        succeed(haop, "status")
+        assert stack.await_sql(ROWS) == "1000"
+
+        stack.sql("ALTER ROLE postgres PASSWORD 'second'")
+        stack.edit("PGPASSWORD: first", "PGPASSWORD: second")
+        stack.compose("up", "--detach", "--wait")
+        fail_over(stack)
+        assert "COPY public.orders" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "postgres")
+
+        config = stack.project / "haop.toml"
+        config.write_text(re.sub(r"(?m)^\[endpoint\].*", r"\g<0>\nstop_with_stack = true", config.read_text()))
+        succeed(haop, "up", "--yes")
+        stack.compose("down")
+        assert (running_nodes(stack), "volume-incomplete" in findings(haop)) == ([], False)
+        stack.compose("up", "--detach", "--wait")
+        assert stack.await_sql(ROWS) == "1000"
+
+        (folder / "compose.override.yaml").unlink()
+        stack.edit("image: postgres:17\n    restart", "image: postgres:18\n    restart")
+        stack.edit("data:/var/lib/postgresql/data", "data:/var/lib/postgresql")
+        assert stack.attempt("up", "--detach", "--wait", "db").returncode
+        succeed(haop, "adopt", "db", "--yes")
+        assert stack.sql(ROWS) == "1000"

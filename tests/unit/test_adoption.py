@@ -17,6 +17,7 @@ from haop.adoption.rules import Choices, carried_settings, decide, with_env_valu
 from haop.adoption.service_keys import KEYS, Fate
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import ClusterSpec
+from haop.model.service import Endpoint
 from haop.postgres.roles import matches, verifier
 from haop.project import rendering
 
@@ -353,7 +354,9 @@ def test_ways_to_the_server_that_would_be_lost_are_refused(change, sharing, code
 
 def test_adopted_cluster_gets_only_the_defaults_for_replication_and_for_the_log():
     spec = planned().spec
-    rendered = rendering.stack(spec, {}, ())["postgresql.conf"]
+    rendered = rendering.stack(spec, {node.name: Endpoint(node.name, 5432) for node in spec.nodes}, ())[
+        "postgresql.conf"
+    ]
     of_haop = {*re.findall(r"(?m)^(\w+) =", rendered)} - spec.parameters.keys()
     replication = r"(max_)?wal_.*|max_(replication|slot|standby)_.*|hot_standby.*|recovery_.*|log_recovery_.*"
     as_in_postgres = {"checkpoint_completion_target", "checkpoint_timeout", "log_checkpoints", "synchronous_commit"}

@@ -275,6 +275,15 @@ SITUATIONS = [
         DEGRADED,
         "error folder-lost",
     ),
+    row(
+        "other files were put into the adopted volume",
+        cluster(
+            primary("db1"),
+            unreachable("db2", "stopped", service=ServiceState(State.STOPPED, fenced=True, put_back=True)),
+        ),
+        DEGRADED,
+        "error files-put-back db2",
+    ),
 ]
 
 

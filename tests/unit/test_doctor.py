@@ -503,6 +503,7 @@ def test_every_check_has_a_case_and_an_explanation() -> None:
 def test_every_finding_of_status_has_its_check() -> None:
     status = (
         "operations/status.py",
+        "adoption/findings.py",
         "model/finding.py",
         "project/losses.py",
         "cluster/access.py",

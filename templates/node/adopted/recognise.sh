@@ -59,7 +59,7 @@ stop() { is_put_back || count_start; }
 start() {
     if is_put_back; then
         examine >/dev/null
-        log_line FATAL 'refuse: other files were put into this volume; go on from them: haop adopt --use-files; or: haop adopt --discard-files'
+        log_line FATAL "refuse: other files were put into this volume; go on from them: haop adopt --use-files; or: haop adopt --discard-files"
         exit 78
     fi
     count_start

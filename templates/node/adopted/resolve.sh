@@ -10,7 +10,7 @@ former_entries() {
     done
 }
 
-write_note() { echo "haop moved the data directory to ${data#"$place"/} in this volume." >"$former/$note"; }
+write_note() { echo "The data directory was moved to ${data#"$place"/} in this volume, for haop." >"$former/$note"; }
 
 stage() {
     source=$data
