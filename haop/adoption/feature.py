@@ -37,6 +37,11 @@ class AdoptionFeature(Feature):
         with suppress(HaopError):  # a finding names the command
             service.renew(cluster, progress)
 
+    def follow_passwords(self, cluster: Cluster) -> None:
+        from haop.adoption import passwords
+
+        passwords.set_new(cluster)
+
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         if not cluster.project.spec.guests:
             return ()

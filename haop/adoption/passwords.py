@@ -1,6 +1,7 @@
 """The passwords of an adopted application. Its own variables decide them; otherwise `.env` does.
 
-haop never writes such a password into `.env`, which is the operator's. It keeps it among its records.
+haop never writes such a password into `.env`, which is the operator's. It keeps it among its records. A new password in
+`.env` is set as soon as the application has it, too.
 """
 
 import json
@@ -22,10 +23,10 @@ from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
 from haop.postgres import replication, roles
-from haop.postgres.connection import connected
+from haop.postgres.connection import BoundedConnection, connected
 from haop.project import ENV
 from haop.project.audit import record
-from haop.project.records import HELD_PASSWORDS
+from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
 from haop.system import state_file
 from haop.upgrade import databases
 
@@ -72,12 +73,11 @@ def _read(path: str) -> str:
 
 
 def follow(cluster: Cluster, *, may_set: bool) -> None:
-    """Note the passwords that the application holds. With `may_set`, reset one that nobody holds."""
-    spec, of_env = cluster.project.spec, {cluster.project.spec.owner: cluster.secrets.database_password}
-    if cluster.secrets.admin_user != SUPERUSER:
-        of_env[SUPERUSER] = cluster.secrets.postgres_password
-    elif spec.owner == SUPERUSER:
-        return  # haop logs in with that password
+    """Note the passwords that the application holds. With `may_set`, set new ones, and reset one that nobody holds."""
+    if not (of_env := _of_env(cluster)):
+        return
+    if may_set:
+        set_new(cluster)
     with databases.primary(cluster) as link:
         stored, before = roles.verifiers(link, of_env), cluster.accounts.held_passwords
         wanted = {role: of_env[role] for role in stored}
@@ -91,14 +91,46 @@ def follow(cluster: Cluster, *, may_set: bool) -> None:
                 )
                 fallback = before[role] if stays else of_env[role]
                 wanted[role] = next((each for each in held if roles.matches(stored[role], role, each)), fallback)
-        _remember(cluster, {role: password for role, password in wanted.items() if password != of_env[role]})
-        if may_set and (changed := roles.ensure_passwords(link, wanted)):
-            record(cluster.project, "change passwords", ", ".join(changed))
+        _write(cluster, HELD_PASSWORDS, {role: each for role, each in wanted.items() if each != of_env[role]})
+        if may_set:
+            _set(cluster, link, wanted)
 
 
-def _remember(cluster: Cluster, passwords: Mapping[str, str]) -> None:
-    if passwords != cluster.accounts.held_passwords:
-        path = cluster.project.records / HELD_PASSWORDS
+def set_new(cluster: Cluster) -> None:
+    """Set the passwords that the operator has changed in `.env`, if the stack has them, too."""
+    agreed = _recorded(cluster, AGREED_PASSWORDS)
+    if new := {role: each for role, each in _of_env(cluster).items() if agreed.get(role, each) != each}:
+        held = of_stack(cluster)
+        if due := {role: each for role, each in new.items() if each in held}:
+            with databases.primary(cluster) as link:
+                _set(cluster, link, due)
+            others = {role: each for role, each in cluster.accounts.held_passwords.items() if role not in due}
+            _write(cluster, HELD_PASSWORDS, others)
+
+
+def _of_env(cluster: Cluster) -> dict[str, str]:
+    spec, found = cluster.project.spec, cluster.secrets
+    if found.admin_user != SUPERUSER:
+        return {spec.owner: found.database_password, SUPERUSER: found.postgres_password}
+    return {} if spec.owner == SUPERUSER else {spec.owner: found.database_password}  # haop logs in as the former
+
+
+def _set(cluster: Cluster, link: BoundedConnection, passwords: Mapping[str, str]) -> None:
+    if changed := roles.ensure_passwords(link, passwords):
+        record(cluster.project, "change passwords", ", ".join(changed))
+    agreed = {role: each for role, each in _of_env(cluster).items() if passwords.get(role) == each}
+    _write(cluster, AGREED_PASSWORDS, _recorded(cluster, AGREED_PASSWORDS) | agreed)
+
+
+def _recorded(cluster: Cluster, name: str) -> dict[str, str]:
+    with suppress(OSError, ValueError, TypeError):
+        return dict(json.loads((cluster.project.records / name).read_bytes()))
+    return {}
+
+
+def _write(cluster: Cluster, name: str, passwords: Mapping[str, str]) -> None:
+    if passwords != _recorded(cluster, name):
+        path = cluster.project.records / name
         path.parent.mkdir(mode=0o700, exist_ok=True)
         state_file.replace(path, json.dumps(passwords), mode=0o600)
 

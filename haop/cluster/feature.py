@@ -41,6 +41,9 @@ class Feature:
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Called once replication is verified, before services are restarted for a changed `haop.toml`."""
 
+    def follow_passwords(self, cluster: Cluster) -> None:
+        """Called by the guard every few seconds, while an application has other passwords than `.env`."""
+
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         """Findings that only `haop up` prints; they do not change its exit code."""
         return ()

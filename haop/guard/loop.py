@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from haop.cluster import Cluster, trends
+from haop.cluster.feature import features
 from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError
 from haop.guard import application_stack, own_container, process
@@ -56,6 +57,7 @@ _CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
 _UNDECIDED_SECONDS = 0.05
 _ACTION_SECONDS = 3600.0  # salvage may replay gigabytes
 _CONFIGURATION_SECONDS = 10.0
+_PASSWORD_SECONDS = 2.0
 
 
 class Guard:
@@ -102,6 +104,8 @@ class Guard:
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
+        if spec.guests:
+            run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
         if spec.logical:
             run_supervised("logical slots", partial(keep_until, self._cluster, until), until, self._problems)
         if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
@@ -123,6 +127,12 @@ class Guard:
                 self._cluster.runtime.remember(name)
         trends.sample(self._cluster)
         until.wait(scaled(trends.INTERVAL_SECONDS))
+
+    def _follow_passwords(self, until: threading.Event) -> None:
+        while not until.wait(_PASSWORD_SECONDS):
+            for feature in features() if self._cluster.accounts.held_passwords else ():
+                with suppress(HaopError):  # there may be no primary for a moment
+                    feature.follow_passwords(self._cluster)
 
     def _restore_statistics(self, until: threading.Event) -> None:
         """Analyse the tables once on each new timeline. Runs in a thread of its own, because that may take minutes."""

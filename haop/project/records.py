@@ -17,10 +17,11 @@ from haop.system import state_file
 APPLIED = "applied"
 KNOWN_PASSWORD = "secrets/superuser_password"  # noqa: S105 - the name of a file
 HELD_PASSWORDS = "secrets/held_passwords.json"
+AGREED_PASSWORDS = "secrets/agreed_passwords.json"  # the last ones that both `.env` and an adopted database had
 _LINKED = (APPLIED, "drills", event_log.NAME, "guard", "losses", "salvage")
 _OTHERS = (
-    f"{event_log.NAME}.1", f"{event_log.NAME}.2", HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE, "open.json",
-    "restoring", "trends.json", "upgrade.json", "upgrade-minor.json",
+    f"{event_log.NAME}.1", f"{event_log.NAME}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
+    "open.json", "restoring", "trends.json", "upgrade.json", "upgrade-minor.json",
 )  # fmt: skip
 _LOCKS = {"lock", "acting", "promotion-held"}  # in `guard`: a lock belongs to its file
 

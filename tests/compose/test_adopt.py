@@ -203,9 +203,7 @@ def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: 
         psql(name, ROWS)
         rows = as_application(port, "shop")
         whole = foreign._MOVE
-        killed = whole.replace(
-            'mv "$entry" "$moving/"', 'mv "$entry" "$moving/"; if [ "$entry" = global ]; then exit 137; fi'
-        )
+        killed = whole.replace('mv "$path" "$moving/"', 'mv "$path" "$moving/"; [ "$path" != ./global ] || exit 137')
         assert killed != whole
         monkeypatch.setattr(foreign, "_MOVE", killed)
         done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")

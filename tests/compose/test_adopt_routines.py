@@ -195,8 +195,8 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
         assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", True)
         stack.edit("PGPASSWORD: second", "PGPASSWORD: third")
         stack.compose("up", "--detach", "--wait")
-        succeed(haop, "up")
-        assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", False)
+        assert stack.await_sql(ROWS) == "1000", "the guard sets it"
+        wait_until(lambda: "password-held" not in findings(haop), deadline=10, waiting_for="the finding to end")
 
 
 def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
