@@ -119,9 +119,11 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         verify, carried, others = proof.verify, rules.carried_settings, []
 
         def verify_after_another_client(*arguments):
-            others.append(
-                stack.attempt("exec", "-T", "-e", "PGCONNECT_TIMEOUT=6", "app", "psql", "-c", "TRUNCATE orders")
-            )
+            def reaches_endpoint():
+                done = stack.attempt("exec", "-T", "-e", "PGCONNECT_TIMEOUT=6", "app", "psql", "-c", "TRUNCATE orders")
+                return None if "Connection refused" in done.stderr else done
+
+            others.append(wait_until(reaches_endpoint, deadline=30, waiting_for="the endpoint to listen"))
             verify(*arguments)
 
         with monkeypatch.context() as patch:
