@@ -8,6 +8,7 @@ from pathlib import Path
 from haop.adoption import placeholder
 from haop.adoption.container import connect_client
 from haop.adoption.record import OldContainer, Record
+from haop.adoption.service import start as start_service
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.operations import status, up
@@ -31,34 +32,39 @@ POSTGRES_PASSWORD_FILE=$PGDATA/password bash -c "$HAOP_SCRIPT" init_scripts.sh "
 """
 
 
-def plan(cluster: Cluster) -> tuple[Record, OldContainer, list[str]]:
-    """The adoption, the container of its service, and the databases that would be emptied. Changes nothing.
+def plan(cluster: Cluster) -> tuple[Record, str]:
+    """The adoption, and the name of its service. Changes nothing.
 
     Raises:
-        Refused: the service was not adopted in place, or does not run.
-        NoPrimary: there is no primary.
+        Refused: the service was not adopted in place.
     """
     state = Record.read(cluster.project.root)
     if not (state and state.override):
         hint = "drop and create the database in: haop psql --superuser"
         raise Refused("--afresh is for a Compose service that haop adopt has taken over", hint=hint)
-    service = state.override.service
-    stopped = Refused(
-        f"{service} does not run", hint=f"docker compose up --detach {service}; then: haop adopt --afresh"
-    )
+    return state, state.override.service
+
+
+def _running_service(cluster: Cluster, state: Record, progress: Progress) -> OldContainer:
+    """The service's container, with the variables for the new database. The owner may have stopped the stack."""
+    assert state.override
+    start_service(cluster, progress)
+    if not cluster.engine.observe().primary:
+        up.up(cluster, progress)
     with connect_client() as docker:
         found = docker.of_service(state.override)
         if not found or not (container := docker.find(found["Id"])).running or not container.managed_by_haop:
-            raise stopped
-    return state, container, [name for name in databases.names(cluster) if name != "template1"]
+            raise HaopError(f"{state.override.service} does not lead to the cluster", hint="see why: haop status")
+    return container
 
 
-def execute(cluster: Cluster, state: Record, service: OldContainer, progress: Progress) -> status.Assessment:
+def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Assessment:
     """Drop the application's databases and roles, then do what the image does at its first start.
 
     Raises:
         HaopError: a step failed; the same command begins again.
     """
+    service = _running_service(cluster, state, progress)
     secrets = cluster.secrets
     own = ["postgres", service.login, secrets.replication_user, secrets.rewind_user, secrets.monitor_user]
     with audited(cluster.project, "adopt --afresh"):

@@ -4,6 +4,7 @@
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from haop.cluster import Cluster, access, adopted_volume
 from haop.cluster.feature import Feature
@@ -54,6 +55,12 @@ class AdoptionFeature(Feature):
         codes = {finding.code for finding in findings}
         if "service-replaced" in codes:
             findings = [each for each in findings if (each.code, each.node) != ("addon-down", "endpoint")]
+        if cause := next((each for each in findings if each.code in {"files-put-back", "service-replaced"}), None):
+            others = (each for each in findings if each is not cause)  # until it is removed, nothing else helps
+            findings = [
+                cause,
+                *(replace(each, hint=None) if "haop up" in (each.hint or "") else each for each in others),
+            ]
         if cluster.project.spec.guests and "application-refused" in codes:
             from haop.adoption import passwords
 

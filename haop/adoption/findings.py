@@ -39,7 +39,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     for role in cluster.accounts.held_passwords:
         yield _note(
             code="password-held",
-            message=f"the application's variables have another password of {role} than .env; haop keeps it in use",
+            message=f"{role} has the password in your application's variables; haop's own .env has another one",
         )
     root = cluster.project.root
     if not ((state := Record.read(root)) and state.override and state.done):

@@ -1,5 +1,6 @@
 """`haop adopt --use-files` and `--discard-files`: the decision on files that were put into the volume."""
 
+from haop.adoption import service
 from haop.backup import repository
 from haop.backup import upgrade as backups
 from haop.backup.config import Archive
@@ -29,7 +30,9 @@ def find(cluster: Cluster, progress: Progress) -> str:
         cluster.runtime.create(cluster.services(), progress.step)
         node = adopted_volume.put_back(cluster)
     if not node:
-        raise Refused("no other files were put into the adopted volume", hint="see the cluster: haop status")
+        raise Refused(
+            "the adopted volume has the cluster's own files, not a restored copy", hint="see the cluster: haop status"
+        )
     return node
 
 
@@ -98,12 +101,13 @@ def _history(cluster: Cluster) -> tuple[int, str]:
     highest = operations.highest_timeline()
     if Archive.name not in cluster.project.spec.sidecars:
         return highest, ""
-    service = BackupService.of(cluster, running=False)
-    cluster.runtime.start(service.service)
-    found = service.read(nowait=True)
+    archive = BackupService.of(cluster, running=False)
+    cluster.runtime.start(archive.service)
+    found = archive.read(nowait=True)
     return max(highest, found.highest), repository.note(found.history, found.last_segment[0], found.history.writer)
 
 
 def _start(cluster: Cluster, progress: Progress) -> status.Assessment:
     process.stop(cluster.project)  # its container may have mounted the folder that was replaced
+    service.start(cluster, progress)
     return up.up(cluster, progress)

@@ -364,6 +364,14 @@ class Record:
         found = re.search(r"--restart=(\S+)", " ".join(self.undo))
         return found[1] if found else "no"
 
+    def require_named(self, name: str) -> None:
+        """Raise `Refused` unless that is the adopted container, its volume or its service."""
+        if name not in {self.container, self.taken.volume, self.override and self.override.service}:
+            adopted = self.override.service if self.override else self.container
+            raise Refused(
+                f"this cluster was adopted from {adopted}, not from {name}", hint="go to the folder of that one"
+            )
+
     def command(self, folder: Path) -> str:
         """The command that resumes the adoption."""
         return f"haop adopt {self.override.service if self.override else f'{self.container} {quote(str(folder))}'}"

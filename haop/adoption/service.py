@@ -10,6 +10,7 @@ from haop.docker.containers import ADOPTED
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
+from haop.model.service import State
 from haop.system.progress import Progress
 
 
@@ -31,3 +32,14 @@ def renew(cluster: Cluster, progress: Progress) -> None:
             ENDPOINT.after_up(cluster, progress)
     if not state.is_marked:
         placeholder.mark(cluster, state)
+
+
+def start(cluster: Cluster, progress: Progress) -> None:
+    """Start the adopted service if it is stopped: only through it can haop see that the application works."""
+    state, name = Record.read(cluster.project.root), PrimaryEndpoint.name
+    if not (state and state.override and override.is_written(state.override)):
+        return
+    if cluster.runtime.state(name).state is not State.RUNNING:
+        with progress.step(f"start {state.override.service}"):
+            application.start(state.override.project, state.override.service)
+            cluster.runtime.containers(name).exists(name)  # finds the new container

@@ -68,7 +68,9 @@ def _require_mount(lines: Override, taken: AdoptedVolume, root: Path) -> None:
     with suppress(CommandFailed):  # the start reports that
         if not override.mounts_of(override.service_without_lines(lines, root / STATE), taken.volume):
             hint = f"mount it at {taken.mount}"
-            hint += "" if taken.volume.startswith("/") else f", with name: {taken.volume} and external: true"
+            if not taken.volume.startswith("/"):
+                keys = f"name: {taken.volume} and external: true"
+                hint += f"; if the folder was renamed, give the volume {keys} under the top-level key volumes"
             raise Refused(f"in your Compose files, {lines.service} does not mount {taken.volume}", hint=hint)
 
 

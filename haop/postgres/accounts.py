@@ -63,7 +63,8 @@ class Accounts:
             Refused: the role is not declared, or has no password.
         """
         self.require_declared(role)
-        return Login(user=role, password=self.passwords([role])[role], database=database, ca=self.admin.ca)
+        password = self.held_passwords.get(role) or self.passwords([role])[role]
+        return Login(user=role, password=password, database=database, ca=self.admin.ca)
 
     def require_declared(self, role: str) -> None:
         """Raise `Refused` unless `haop.toml` has the role."""

@@ -29,7 +29,7 @@ fi
 if [ "$(id -u)" = 0 ]; then
     # A second Compose project of the same files, as for tests, expects its own empty database, not this cluster.
     if [ "${HAOP_PROJECT:-$HAOP_ADOPTED}" != "$HAOP_ADOPTED" ]; then
-        log_line FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: if its folder was renamed, run haop up there; start another project without haop's lines" >&2
+        log_line FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: if its folder was renamed, run haop up there; if it is a second project, remove haop's lines from it" >&2
         exit 78
     fi
     mkdir -p "$HAOP_SECRETS"

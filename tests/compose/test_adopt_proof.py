@@ -5,6 +5,7 @@ import json
 import pytest
 
 from haop.adoption import proof, rules
+from haop.system.waiting import wait_until
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, inspect, leftovers
 from tests.guard.conftest import await_primary, await_watching

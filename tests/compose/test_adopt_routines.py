@@ -123,7 +123,7 @@ def test_cold_copies_are_complete_and_can_be_put_back(haop, folder):
         succeed(haop, "adopt", "--discard-files", "--yes")
         assert support.primary_of(stack.cluster) == "db1", "its own data were beside the copy"
         stack.compose("up", "--detach", "--wait")
-        stack.compose("stop")
+        stack.compose("down")
         put_back(stack, "standby")
         succeed(haop, "adopt", "--discard-files", "--yes")
         stack.compose("up", "--detach", "--wait")
@@ -189,6 +189,7 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
             succeed(haop, *command)
         assert stack.sql(ROWS) == "1000"
         assert (stack.project / ".env").read_text() == env
+        assert "second" in succeed(haop, "dsn", "--show-password").out
 
         (stack.project / ".env").write_text(env.replace("=first", "=third"))
         succeed(haop, "up", "--yes")
@@ -219,9 +220,12 @@ def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
         assert haop("adopt", "--afresh").code == 2
         assert stack.sql(ROWS) == "1000"
 
+        assert haop("adopt", "app", "--afresh", "--yes").code == 2
+
         stack.edit("PASSWORD: secret", "PASSWORD: an$$other")
-        stack.compose("up", "--detach", "--wait")
+        stack.compose("down", "--volumes", "--timeout", "1")
         succeed(haop, "adopt", "--afresh", "--yes")
+        stack.compose("up", "--detach", "--wait")
         assert stack.sql("SELECT seed, to_regclass('orders'), to_regrole('clerk') FROM seeds") == "7||clerk"
         assert stack.sql("SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE datallowconn") == (
             "postgres reports shop template1"

@@ -15,6 +15,8 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from haop.adoption.record import Adoption, Record
 
+_NODES = 2
+
 
 def register(app: typer.Typer) -> None:
     app.command()(adopt)
@@ -27,7 +29,7 @@ def adopt(
     ] = None,
     directory: Annotated[Path | None, typer.Argument(metavar="[DIR]", help="Project folder; default: NAME-ha.")] = None,
     name: Annotated[str | None, typer.Option(help="Name of the cluster; default: the folder's name.")] = None,
-    nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = 2,
+    nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = _NODES,
     first_port: Annotated[
         int | None, typer.Option(min=1024, max=65500, help="Port of db1; default: a free one, or with DIR the old one.")
     ] = None,
@@ -88,11 +90,12 @@ def adopt(
     actions = {"--undo": undo, "--use-files": use_files, "--discard-files": discard_files, "--afresh": afresh}
     if chosen := [action for action, is_given in actions.items() if is_given]:
         settings = (directory, name, first_port, database, passfile, postgres, image, backup, stop_with_stack)
-        _require_alone(chosen, has_settings=any(each is not None for each in settings))
+        _require_alone(chosen, has_settings=nodes != _NODES or any(each is not None for each in settings))
+        _require_project(ctx, "nothing to undo: " if undo else "")
         if undo:
             _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
         else:
-            adopted_data.run(ctx, chosen[0], dry_run=dry_run, yes=yes, as_json=as_json)
+            adopted_data.run(ctx, chosen[0], container, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     if not container:
         raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
@@ -133,7 +136,12 @@ def adopt(
             if plan.dump:
                 warn(f"what was written without them is in {plan.taken.volume}, and not in the cluster", None)
         confirm(question, assume=yes)
-        assessment = operation.execute(root, plan, Steps(), passwords)
+        try:
+            assessment = operation.execute(root, plan, Steps(), passwords)
+        except KeyboardInterrupt:
+            back = "haop adopt --undo" if plan.override else f"haop -C {quote(str(root))} adopt --undo"
+            ERR.print(f"\nto go on, run the same command again; to remove what it has made: {back}", soft_wrap=True)
+            raise
         adopted_data.report(assessment, "the data are in the cluster", "; to go back: haop adopt --undo")
         finished = True
         start = "" if plan.override else f"cd {quote(str(root))} && "
@@ -150,28 +158,28 @@ def _require_alone(actions: list[str], *, has_settings: bool) -> None:
         raise Refused(f"{actions[0]} takes no folder and no settings", hint=hint)
 
 
+def _require_project(ctx: typer.Context, prefix: str) -> None:
+    from haop import project
+
+    try:
+        project.find(folder(ctx))
+    except Refused as error:
+        raise Refused(f"{prefix}no adopted cluster in {folder(ctx).resolve()}") from error
+
+
 def _ask_to_stop_with_stack() -> bool:
     question = "Shall the database stop and start with your stack, so that a copy of its stopped volume stays safe?"
     return sys.stdin.isatty() and sys.stderr.isatty() and typer.confirm(question, default=True, err=True)
 
 
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
-    from haop import project
     from haop.adoption import undo
     from haop.cli.output.console import ERR, OUT, Steps, print_json
 
-    try:
-        project.find(folder(ctx))
-    except Refused as error:
-        raise Refused(f"nothing to undo: no adopted cluster in {folder(ctx).resolve()}") from error
     cluster = open_cluster(ctx, changing=None if dry_run else "adopt --undo")
     record, root, spec = undo.plan(cluster), cluster.project.root, cluster.project.spec
-    if container and container not in {
-        record.container,
-        record.taken.volume,
-        record.override and record.override.service,
-    }:
-        raise Refused(f"the cluster in {root} was adopted from {record.container}, not from {container}")
+    if container:
+        record.require_named(container)
     start = f"start {record.container}"
     if record.override:
         start = f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"

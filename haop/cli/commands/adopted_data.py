@@ -12,12 +12,14 @@ if TYPE_CHECKING:
     from haop.operations.status import Assessment
 
 
-def run(ctx: typer.Context, action: str, *, dry_run: bool, yes: bool, as_json: bool) -> None:
-    from haop.adoption.record import require_not_interrupted
+def run(ctx: typer.Context, action: str, named: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
+    from haop.adoption.record import Record, require_not_interrupted
     from haop.cli.output.console import print_json
 
     cluster = open_cluster(ctx, changing=f"adopt {action}")
     require_not_interrupted(cluster.project.root)
+    if named and (state := Record.read(cluster.project.root)):
+        state.require_named(named)
     replace = {"--afresh": _afresh, "--use-files": _use_files, "--discard-files": _discard_files}[action]
     replace(cluster, dry_run=dry_run, yes=yes)
     if as_json:
@@ -46,15 +48,17 @@ def _afresh(cluster: "Cluster", *, dry_run: bool, yes: bool) -> None:
     from haop.adoption import afresh
     from haop.cli.output.console import Steps
 
-    state, service, names = afresh.plan(cluster)
-    _say(f"plan: delete all data in the databases {', '.join(names)}, and the roles that you have added")
-    _say(f"then create the database {service.database}, and run the service's init scripts")
+    state, service = afresh.plan(cluster)
+    _say(
+        f"plan: delete all data of the service {service} (the cluster {cluster.project.spec.name}), and its added roles"
+    )
+    _say("then create the database POSTGRES_DB, and run the service's init scripts")
     if dry_run:
         return
     if not yes:
         confirm_name("This deletes the application's data.", cluster.project.spec.name)
-    report(afresh.execute(cluster, state, service, Steps()), "the database is empty")
-    _say("the database is empty; restart your application")
+    report(afresh.execute(cluster, state, Steps()), "the database is new")
+    _say("the database is new; start or restart your application")
 
 
 def _use_files(cluster: "Cluster", *, dry_run: bool, yes: bool) -> None:
@@ -62,11 +66,12 @@ def _use_files(cluster: "Cluster", *, dry_run: bool, yes: bool) -> None:
     from haop.cli.output.console import Steps
 
     node = put_back.find(cluster, Steps())
-    _say(f"plan: go on from the files in {cluster.project.spec.adopted[node]}, and clone the other nodes from them")
+    volume = cluster.project.spec.adopted[node]
+    _say(f"plan: restore the cluster from the files in {volume}, and clone the other nodes from them")
     _say("what was written after they were copied is no longer in the database; another node keeps it in a folder")
     if dry_run:
         return
-    confirm("Go on from these files?", assume=yes)
+    confirm("Restore from these files?", assume=yes)
     assessment, deletion = put_back.use(cluster, node, Steps())
     if deletion:
         _say(f"the data that the cluster had are kept; to delete them: {deletion}")

@@ -282,7 +282,9 @@ def show_started(
 
     show(cluster, assessment, as_json=as_json, tolerated=tolerated)
     if not as_json:
-        OUT.print("connect (the password is DATABASE_PASSWORD in .env):", style="dim")
+        is_held = cluster.project.spec.owner in cluster.accounts.held_passwords
+        where = "that of your application" if is_held else "DATABASE_PASSWORD in .env"
+        OUT.print(f"connect (the password is {where}):", style="dim")
         for target in dsn.offered(cluster):
             OUT.print(f"  {dsn.libpq(target)}", soft_wrap=True)
 

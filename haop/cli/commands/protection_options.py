@@ -41,7 +41,10 @@ def choose(backup: str | None, base: Path, project: Path, *, may_ask: bool, is_r
         except Refused as error:
             warn(error.message, error.hint)
     if chosen.is_same_disk:
-        warn(f"{chosen.backup} is on the disk of the database: if it fails, both are gone", "add [offsite] later")
+        warn(
+            f"{chosen.backup} is on the disk of the database: if it fails, both are gone",
+            "later, add [offsite] to haop.toml",
+        )
     return Protection(chosen.backup, chosen.is_same_disk, _ask_address() if asks else None)
 
 
