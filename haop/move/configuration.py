@@ -18,6 +18,7 @@ from haop.operations.init import InitOptions, check_config, specification
 from haop.project import CONFIG, ENV, Project, config_file, rendering
 
 _STAYS = "it stays with the old cluster"
+_OF_THE_MACHINE = "only the nodes of one machine can have it"
 _SIZED = "chosen for the old machine"
 # The tables and keys that are not carried over, each with its reason unless that is obvious.
 _EXCLUDED = {
@@ -34,6 +35,7 @@ _EXCLUDED = {
     "compose.cpus": _SIZED,
     "compose.memory": _SIZED,
     "compose.init_scripts": "they run only in a new database",
+    **{f"compose.{key}": _OF_THE_MACHINE for key in ("volumes", "networks", "extra_hosts", "dns", "dns_search")},
     "backup.zero_loss": "under Patroni commits cannot wait for the archive",
     "backup.host": "",
     "notify.host": "",
