@@ -41,7 +41,7 @@ else
     exit 4
 fi
 for path in "$BEFORE"/* "$BEFORE"/.[!.]*; do
-    case $path in "$BEFORE/$NOTE" | "./${AFTER%%/*}" | "./${AFTER%%/*}".* | ./lost+found) continue ;; esac
+    case $path in "$BEFORE/$NOTE" | "$BEFORE/PG_VERSION" | "./${AFTER%%/*}" | "./${AFTER%%/*}".* | ./lost+found) continue ;; esac
     if [ -e "$path" ]; then mv "$path" "$moving/"; fi
 done
 if [ ! -e "$AFTER.adopted.conf" ]; then save_settings "$moving"; fi  # an earlier release saved them only here

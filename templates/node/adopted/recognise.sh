@@ -31,6 +31,7 @@ replace_file() {  # path, text: atomically, and on the disk when it returns
 
 # In this order, so that after a crash or on a full disk the volume never has the lower number.
 count_start() {
+    if [ "$starts" = 0 ] && ! has_data "$data"; then return; fi  # the adoption is still moving the files: write nothing there
     starts=$((starts + 1))
     if [ -s "$count" ] && [ "$(cat "$count")" -ge "$starts" ]; then starts=$(($(cat "$count") + 1)); fi
     if [ -z "$former" ]; then former=$(find "$place" -maxdepth 3 -path "$data*" -prune -o -name "$note" -print | head -n 1) former=${former%/*}; fi
