@@ -25,7 +25,7 @@ from haop.model.finding import Finding
 from haop.model.service import State
 from haop.operations import placement, render, status, up
 from haop.operations.init import write_project
-from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, load, locks
+from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, load, locks, replacement
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.runtimes.compose.preflight import check_settings
@@ -88,13 +88,14 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
                 outcome.detail = f"{state.container}, volume {state.taken.volume}"
                 is_resumed = state.moved and not state.done
                 state = _take_over(cluster, state, docker, progress, passwords)
+                if not state.done:
+                    replacement.begin(project, "adopt", statistics=bool(state.dump))
                 assessment = up.up(cluster, progress)
+                outcome.detail = "; ".join([outcome.detail, *assessment.warnings])
                 if is_resumed:
                     _verify_resumed(cluster, state, progress)
-                if state.dump and not state.done:
+                elif state.dump and not state.done:
                     state = replace(state, dump=replace(state.dump, counters=databases.counters(cluster)))
-                    with progress.step("make statistics") as say:
-                        outcome.detail = "; ".join([outcome.detail, *databases.analyse(cluster, say)])
         except proof.Failed as error:
             raise _undone(cluster, progress, error) from error
         state = state.save(folder, done=True)

@@ -14,6 +14,7 @@ from haop.errors import HaopError, Refused
 from haop.operations import status, up
 from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection, query
+from haop.project import replacement
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade import databases
@@ -86,6 +87,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Asses
                     _run_each(link, _CREATE, service.database, service.login)
             _run_init_scripts(cluster.project.stack, service)
         placeholder.mark(cluster, state)
+        replacement.begin(cluster.project, "adopt --afresh")
         return up.up(cluster, progress)
 
 

@@ -158,16 +158,18 @@ class Transfer:
 
     @property
     def _environment(self) -> dict[str, str]:
-        settings = {name: value for name, value in self.spec.parameters.items() if name in _NEEDED or "." in name}
+        needed = {*_NEEDED, *session.OF_RESULTS}
+        settings = session.OF_RESULTS | {
+            name.lower(): value for name, value in self.spec.parameters.items() if name.lower() in needed or "." in name
+        }
         return {
             "HAOP_SETTINGS": _lines(settings),
             "HAOP_SUPERUSER": self.server.superuser,
             "HAOP_LOGIN": self.old.login,
             "HAOP_PORT": str(self.server.port),
-            "HAOP_OPTIONS": session.options(session.superuser_settings(self.spec.postgres)),
-            "HAOP_CONTENTS": query("adoption/contents"),
+            "HAOP_OPTIONS": session.options(session.restore_settings(self.spec.postgres)),
+            "HAOP_CONTENTS": query("upgrade/contents"),
             "HAOP_CHECKSUMS": "yes",
-            "HAOP_QUERY": "SELECT",
         }
 
 

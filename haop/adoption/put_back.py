@@ -2,7 +2,6 @@
 
 from haop.adoption import service
 from haop.backup import repository
-from haop.backup import upgrade as backups
 from haop.backup.config import Archive
 from haop.backup.restore import restorable
 from haop.backup.service import BackupService
@@ -12,7 +11,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import application_stack, process
 from haop.model.server import Role
 from haop.operations import down, failover, render, status, up
-from haop.project import losses
+from haop.project import losses, replacement
 from haop.project.audit import audited
 from haop.system.progress import Progress
 
@@ -58,11 +57,9 @@ def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessm
                 if name in others:
                     cluster.engine.stop(name)
             kept = adopted_volume.run(cluster, others[0], "set-aside") if others else ""
+            replacement.begin(cluster.project, "adopt --use-files", are_older=True, is_other_cluster=True)
             restorable(cluster).activate_restored_data(node, node)
         assessment = _start(cluster, progress)
-        if Archive.name in spec.sidecars:
-            backups.take_first_backup(cluster, progress)
-            assessment = status.observe(cluster)
     return assessment, f"docker exec {spec.name}-{others[0]}-1 rm -rf {kept}" if kept else None
 
 

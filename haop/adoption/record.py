@@ -1,9 +1,8 @@
 """The facts and the plan of an adoption, and `.haop/adopt.json`, from which an interrupted one resumes."""
 
-import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from shlex import quote
 from typing import Any, Self
@@ -14,9 +13,10 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.operations.init import Protection
 from haop.project import STATE
-from haop.system import state_file
+from haop.project.record_file import RecordFile
 
 _NAME = "adopt.json"
+_WITHOUT_IT = "delete it, and write it again from the cluster: haop join"
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,24 +336,13 @@ class Record:
 
     @classmethod
     def read(cls, folder: Path) -> Self | None:
-        """The record of a project; None if the project was not adopted."""
-        try:
-            values = json.loads(path(folder).read_text(encoding="utf-8"))
-        except (OSError, ValueError):
-            return None
-        if override := values.get("override"):
-            values["override"] = Override(**{**override, "project": ComposeProject(**override["project"])})
-        if dump := values.get("dump"):
-            values["dump"] = Dump(**dump)
-        accounts = tuple(Account(**account) for account in values["accounts"])
-        return cls(
-            **{**values, "taken": AdoptedVolume(**values["taken"]), "accounts": accounts, "undo": tuple(values["undo"])}
-        )
+        """The record of a project; None if the project was not adopted. Raises the errors of `RecordFile.read`."""
+        return RecordFile(path(folder), cls, _WITHOUT_IT).read()
 
     def save(self, folder: Path, **steps: bool) -> Self:
         """Write the record with these steps set, and return it."""
         changed = replace(self, **steps)  # type: ignore[arg-type]  # only the fields of steps
-        state_file.replace(path(folder), json.dumps(asdict(changed), indent=2))
+        RecordFile(path(folder), Record).write(changed)
         return changed
 
     @property
@@ -375,20 +364,6 @@ class Record:
     def command(self, folder: Path) -> str:
         """The command that resumes the adoption."""
         return f"haop adopt {self.override.service if self.override else f'{self.container} {quote(str(folder))}'}"
-
-
-def require_not_interrupted(folder: Path) -> None:
-    """Refuse while the cluster does not own the data: other commands' hints would lead to a stale standby.
-
-    Raises:
-        Refused: an adoption in place or by dump, or `haop adopt --undo`, was interrupted.
-    """
-    found = Record.read(folder)
-    if found and found.released:
-        raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
-    if found and (found.override or found.dump) and not found.moved:
-        hint = f"complete it: {found.command(folder)}; or abandon it: haop adopt --undo"
-        raise Refused("the adoption was interrupted before the cluster got the data", hint=hint)
 
 
 def path(folder: Path) -> Path:

@@ -86,12 +86,12 @@ def _require_same_version(cluster: Cluster, state: Record) -> None:
     upgrade = upgrades.read(project)
     if adopted != now:
         hint = f"create a container of PostgreSQL {now} on a new volume, and restore a pg_dumpall into it"
-        if upgrade and upgrade.unused.postgres == adopted:
+        if upgrade and not upgrade.has_returned and upgrade.before.postgres == adopted:
             hint += "; or first haop upgrade --back, which loses the writes since the upgrade"
         message = f"{state.container} has PostgreSQL {adopted}, and cannot run on data that were upgraded to {now}"
         raise Refused(message, hint=hint)
     if upgrade:
-        message = f"{state.taken.volume} still has data of PostgreSQL {upgrade.unused.postgres}"
+        message = f"{state.taken.volume} still has {upgrade.unused_data}"
         raise Refused(message, hint="delete them first: haop upgrade --finish")
 
 

@@ -6,11 +6,12 @@ Each hook imports what it needs: `haop status` loads this module also for a clus
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from haop.backup.config import DOCKER_DATA, Archive
+from haop.backup.config import DOCKER_DATA, Archive, Offsite
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import HaopError
@@ -19,6 +20,8 @@ from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
+from haop.project import replacement
+from haop.project.replacement import Replacement, Task
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -33,10 +36,16 @@ _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
 
 
 class BackupFeature(Feature):
+    late_sidecars = frozenset({Archive.name, Offsite.name})  # a missing disk must not keep the cluster from starting
+
     def before_up(self, cluster: Cluster) -> None:
         from haop.backup import folder  # noqa: PLC0415 - see above
 
-        folder.check(cluster)
+        replaced = replacement.pending(cluster.project)
+        if replaced and Task.ARCHIVE in replaced.tasks:
+            folder.require_data(cluster)
+        else:
+            folder.check(cluster)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
         from haop.backup import folder  # noqa: PLC0415 - see above
@@ -49,11 +58,35 @@ class BackupFeature(Feature):
         _renew_passwords(cluster, progress)
         discard_staged_copy(cluster, progress)
 
+    def after_replacement(
+        self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
+    ) -> Iterable[str]:
+        from haop.backup import ending  # noqa: PLC0415 - see above
+
+        if task is Task.ARCHIVE and Archive.name in cluster.project.spec.sidecars:
+            ending.resume_archive(cluster, progress, is_other_cluster=replaced.is_other_cluster)
+            if Task.START not in replaced.tasks:
+                ending.await_archive(cluster)
+                self.after_up(cluster, progress)
+        elif task is Task.BACKUP and Archive.name in cluster.project.spec.sidecars:
+            ending.take_first_backup(cluster, progress)
+        return ()
+
     def after_deletion(self, cluster: Cluster) -> None:
         from haop.backup.recovery import forget_staged_copy  # noqa: PLC0415 - see above
 
         if not cluster.project.spec.adopted:  # that volume stays
             forget_staged_copy(cluster)
+
+    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
+        """Services that wait for the last steps after replaced data have nothing to say in their logs."""
+        replaced = replacement.pending(cluster.project)
+        if not (replaced and Task.ARCHIVE in replaced.tasks):
+            return findings
+        hint = failure.hint if (failure := replaced.failures.get(Task.ARCHIVE)) else "haop up"
+        return [
+            replace(each, hint=hint) if each.node in self.late_sidecars and each.hint else each for each in findings
+        ]
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         from haop.backup import commands  # noqa: PLC0415 - see above

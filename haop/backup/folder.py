@@ -33,8 +33,10 @@ _EXPECTED_ENTRIES = {
 _SCRIPT_PREFIXES = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")
 
 
-def check(cluster: Cluster, *, restoring: bool = False) -> None:
+def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False) -> None:
     """Refuse an unsuitable folder; unless `restoring`, also refuse a new cluster on a lost cluster's backups.
+
+    With `switching` the caller completes an interrupted change of its history.
 
     Raises:
         Refused: the hint names the fix.
@@ -53,12 +55,48 @@ def check(cluster: Cluster, *, restoring: bool = False) -> None:
     if not restoring and _has(folder, _FETCHING, if_denied=False):
         raise Refused(f"{folder} was being filled from the offsite store", hint="to resume: haop up --from-backup")
     if _has(folder, _SWITCHING, if_denied=False):
+        if switching:
+            return
         raise Refused(f"an upgrade was interrupted while it changed {folder}", hint="repeat that haop upgrade")
     if not has_backups(folder):
         if unexpected := sorted(each.name for each in folder.iterdir() if _is_unexpected(each.name)):
             hint = "the backups need a folder of their own: create an empty one"
             raise Refused(f"backup.repository: {folder} has other files, such as {unexpected[0]}", hint=hint)
     elif not restoring and _is_empty(cluster):
+        raise _lost_cluster_error(archive)
+
+
+def require_mounted(cluster: Cluster) -> None:
+    """Refuse a folder that is not the repository, although the service has run. A new one would hide the backups.
+
+    Raises:
+        Refused: it is empty or missing.
+    """
+    archive = cluster.project.spec.sidecars.get(Archive.name)
+    if isinstance(archive, Archive) and not _is_repository(cluster, archive):
+        hint = "mount its disk; to do without backups, remove [backup] from haop.toml; then: haop up"
+        raise Refused(f"{archive.repository} is not the cluster's backup repository: it has no {_MARK}", hint=hint)
+
+
+def _is_repository(cluster: Cluster, archive: Archive) -> bool:
+    folder = Path(archive.repository)
+    if not cluster.project.spec.hosts:
+        return has_backups(folder) or _has(folder, _SWITCHING, if_denied=False)
+    containers = cluster.runtime.containers(Archive.name)
+    paths = (PurePosixPath(folder, name) for name in (_MARK, _SWITCHING))
+    return not containers.inspect(Archive.name) or any(
+        containers.files.read(Archive.name, each) is not None for each in paths
+    )
+
+
+def require_data(cluster: Cluster) -> None:
+    """Refuse a new cluster in place of replaced data that are gone, or have not arrived, whatever the folder has.
+
+    Raises:
+        Refused: no node has data.
+    """
+    archive = cluster.project.spec.sidecars.get(Archive.name)
+    if isinstance(archive, Archive) and not cluster.project.spec.hosts and _is_empty(cluster):
         raise _lost_cluster_error(archive)
 
 

@@ -19,6 +19,7 @@ from haop.model.lsn import Lsn
 from haop.model.server import Fork
 from haop.model.service import State
 from haop.operations import declared, render
+from haop.project import replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -258,6 +259,7 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
             recovery.stage(node, progress, "primary", note_of_new_cluster(recovery))
         outcome.detail = recovery.choice.summary
         service.run("restored")
+        replacement.begin(cluster.project, "up --from-backup", are_older=True)
         restorable(cluster).activate_restored_data(node, node)
     return recovery, origin
 

@@ -18,7 +18,7 @@ from haop.model.service import State
 from haop.operations import declared, status, up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.project import guard_hold
+from haop.project import guard_hold, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -51,6 +51,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
     """
     BackupService.of(cluster, running=False)
     declared.check(cluster)
+    up.require_startable(cluster)
     require_hosts(cluster)
     cluster.runtime.check_image()
     if not (primary := cluster.engine.observe().primary):
@@ -121,6 +122,7 @@ class ClusterRestore:
                 require_hosts(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
                     self._replacing_since = SYSTEM_CLOCK.now()
+                    replacement.begin(cluster.project, "restore", are_older=True)
                     self._old = restorable(cluster).activate_restored_data(node, primary.name)
                     self._placed = True
                 # The history file has the time at which the copy was ready, but the old data were in use until now.

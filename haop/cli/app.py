@@ -12,7 +12,7 @@ from typing import Annotated, Any, cast
 import typer
 
 from haop import __version__
-from haop.cli import habits, json_output, terminal, values
+from haop.cli import habits, json_output, options, terminal, values
 from haop.cli.help import HabitGroup
 from haop.errors import HaopError
 
@@ -104,7 +104,11 @@ class RootGroup(HabitGroup):
 
     def invoke(self, ctx: Any) -> Any:
         with _reporting_errors():
-            return super().invoke(ctx)
+            try:
+                return super().invoke(ctx)
+            except HaopError as error:
+                options.lead_out(ctx, error)
+                raise
 
 
 @contextmanager

@@ -2,13 +2,14 @@
 
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 from typer.models import ArgumentInfo, OptionInfo
 
-from haop.errors import BadConfiguration, DeadlineExceeded, Refused
+from haop.errors import BadConfiguration, DeadlineExceeded, HaopError, Refused
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
@@ -24,6 +25,7 @@ _WORK_FROM_APPLIED = {
     "guard status", "guard pause", "guard resume", "guard stop", "backup list", "salvage list", "drill list",
     "drill history", "drill show",
 }  # fmt: skip
+PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}
 
 
@@ -64,18 +66,12 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
         Refused: another haop command, or the guard, is changing the cluster.
     """
     from haop.cluster import Cluster
-    from haop.project import guard_hold, locks, moved
+    from haop.project import guard_hold, locks, unfinished
 
     project = load_project(ctx)
-    moved.require_not_moved(project, changing or str(ctx.info_name))
-    if project.spec.adopted and ctx.info_name not in {"adopt", "down", "logs", "events"}:
-        from haop.adoption.record import require_not_interrupted
-
-        try:
-            require_not_interrupted(project.root)
-        except Refused:
-            locks.require_not_running(project, "adopt", "adopt --undo")
-            raise
+    command = changing or str(ctx.info_name)
+    ctx.meta[PROJECT] = project
+    unfinished.require_allowed(project, command, changing=bool(changing))
     if project.is_home_foreign:
         raise Refused(
             f"the cluster's records in {project.home} belong to another user", hint="take them over: haop join"
@@ -91,10 +87,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
         )
     if changing:
         ctx.with_resource(locks.held(project, changing))
-        if ctx.info_name not in {"upgrade", "down"}:
-            from haop.upgrade.record import require_not_switching
-
-            require_not_switching(project)
+        unfinished.require_allowed(project, command, changing=True)  # the last holder of the lock may have been killed
         if not guarded:
             try:
                 ctx.with_resource(guard_hold.hold(project, changing))
@@ -104,6 +97,15 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     if changing:
         ctx.with_resource(cluster.engine.cluster_lock(changing))
     return cluster
+
+
+def lead_out(ctx: typer.Context, error: HaopError) -> None:
+    """Replace a hint whose command would be refused, because this one has left its work unfinished."""
+    if project := ctx.meta.get(PROJECT):
+        from haop.project import unfinished
+
+        with suppress(OSError):
+            error.hint = unfinished.leading_out(project)(error.hint)
 
 
 def load_project(ctx: typer.Context, *, as_root: bool = False, applied: bool = False) -> "Project":

@@ -2,19 +2,25 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from typing import ClassVar
 
 from haop.cluster import Cluster
+from haop.cluster.routes import Route
 from haop.engines.base import EventCallback, Promotion, Switch, ignore_event
 from haop.features import modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.project import Project
 from haop.project.placement import Placement
+from haop.project.replacement import Replacement, Task
 from haop.system.progress import Progress
 
 
 class Feature:
     """Each hook does nothing by default. It is called whether `haop.toml` enables the feature or not."""
+
+    # On replaced data `haop up` starts the cluster without these sidecars, and without this feature's `after_up`.
+    late_sidecars: ClassVar[frozenset[str]] = frozenset()
 
     @property
     def name(self) -> str:
@@ -40,6 +46,16 @@ class Feature:
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Called once replication is verified, before services are restarted for a changed `haop.toml`."""
+
+    def after_replacement(
+        self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
+    ) -> Iterable[str]:
+        """Do the feature's part of that task, once the cluster runs on replaced data. Returns warnings."""
+        return ()
+
+    def routes(self, cluster: Cluster) -> Iterable[Route]:
+        """The feature's addresses at which the application writes."""
+        return ()
 
     def follow_passwords(self, cluster: Cluster) -> None:
         """Called by the guard every few seconds, while an application has other passwords than `.env`."""

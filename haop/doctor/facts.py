@@ -85,6 +85,7 @@ class Facts:
     pooler: str | Gap = ""  # PgBouncer's package version; "" without a pooler
     orphans: tuple[str, ...] | Gap = ()  # nodes and services that haop.toml no longer names
     unreplicated: tuple[Finding, ...] = ()  # what a promotion would leave behind
+    stale: Mapping[str, str | Gap] = field(default_factory=dict)  # indexes and columns, each with its remedy
     history: History = field(default_factory=lambda: History((), 0.0))  # of the disks
     protection: ProtectionFacts = field(default_factory=ProtectionFacts)
 

@@ -27,6 +27,7 @@ from haop.project import ENV, Project
 from haop.runtimes.local import preflight
 from haop.unreplicated.findings import for_doctor
 from haop.unreplicated.survey import survey
+from haop.upgrade import stored_results
 
 T = TypeVar("T")
 
@@ -67,6 +68,7 @@ def gather(project: Project) -> Facts:
         pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
         orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
         unreplicated=_unreplicated(cluster, assessment),
+        stale=_stale(cluster, assessment),
         history=trends.read(project),
         protection=gather_protection.examine(project, cluster),
     )
@@ -89,6 +91,13 @@ def _unreplicated(cluster: Cluster | Gap, assessment: Assessment | Gap) -> tuple
     if isinstance(found, Gap):
         return (not_examined("what the standbys lack", found.why),)
     return tuple(for_doctor(cluster.project.spec, found))
+
+
+def _stale(cluster: Cluster | Gap, assessment: Assessment | Gap) -> Mapping[str, str | Gap]:
+    if isinstance(cluster, Gap) or isinstance(assessment, Gap) or not assessment.status.primary:
+        return {}
+    found = _attempt(lambda: stored_results.stale(cluster))
+    return {"": found} if isinstance(found, Gap) else found
 
 
 def _attempt(read: Callable[[], T]) -> T | Gap:

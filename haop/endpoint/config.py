@@ -37,6 +37,7 @@ class PrimaryEndpoint(Sidecar):
     name: ClassVar[str] = TABLE
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local")
     logs_as_node: ClassVar[bool] = True
+    fits_version: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("endpoint/endpoint.sh", "endpoint/follow.lua")
     leads_to: ClassVar[str] = "primary"
     alias: ClassVar[str] = PRIMARY_NAME

@@ -7,15 +7,19 @@ import logging
 import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
+from haop.cluster.routes import Route
 from haop.endpoint import findings
 from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint
 from haop.engines.base import EventCallback, Promotion
 from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.model.finding import Finding
-from haop.model.service import State
+from haop.model.config.endpoint import LOOPBACK
+from haop.model.config.hosts import PROXY
+from haop.model.finding import Finding, Severity
+from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import Progress
@@ -60,6 +64,28 @@ class EndpointFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         return findings.findings(cluster, status)
+
+    def routes(self, cluster: Cluster) -> Iterator[Route]:
+        """Over several hosts each has its own, which may listen only on its loopback interface."""
+        spec, name = cluster.project.spec, PrimaryEndpoint.name
+        if not (endpoint := spec.endpoint):
+            return
+        failure = Finding(
+            code="endpoint-refused",
+            severity=Severity.ERROR,
+            node=name,
+            message="the application cannot write through the endpoint",
+            hint="repair it: haop up; see why: haop logs",
+        )
+        address = Endpoint(endpoint.client_address, endpoint.port)
+        if spec.hosts:
+            running = {spec.host_of(node.name): node.name for node in cluster.engine.observe().reachable}
+            for host, node in running.items():
+                yield Route(address=address, failure=replace(failure, node=f"{PROXY}{host}"), inside=node)
+        elif spec.deployment.in_containers and (spec.guests or not endpoint.port or endpoint.listen != LOOPBACK):
+            yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name)
+        else:
+            yield Route(address=Endpoint(LOOPBACK, endpoint.port), failure=failure)
 
     def stop(self, cluster: Cluster) -> bool:
         """An adopted service must not wait for the guard: the command stops the nodes."""

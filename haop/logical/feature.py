@@ -14,8 +14,9 @@ from haop.logical import findings
 from haop.logical.watcher import keeper_settings
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
+from haop.operations import ending
 from haop.postgres.connection import connected, query
-from haop.project import Project
+from haop.project import Project, replacement
 from haop.project.audit import record
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -76,6 +77,9 @@ class LogicalFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         spec = cluster.project.spec
+        if (replaced := replacement.read(cluster.project)) and replaced.subscriptions:
+            names = [name for name in ending.disabled_subscriptions(cluster) if name in replaced.subscriptions]
+            yield from findings.disabled(names, replaced.by)
         if not spec.logical or not status.primary:
             return
         with keeper(cluster) as slots:
@@ -146,17 +150,22 @@ class LogicalFeature(Feature):
         _keep_once(cluster)
 
     def acknowledge(self, project: Project) -> list[str]:
-        if not project.spec.logical:
-            return []
+        lost = [*(self._forget_slots(project) if project.spec.logical else ())]
+        if (replaced := replacement.read(project)) and replaced.subscriptions:
+            replacement.write(project, replace(replaced, subscriptions=()))
+            lost += [f"the position of the subscription {name}" for name in replaced.subscriptions]
+        if lost:
+            record(project, "acknowledge", f"lost: {'; '.join(lost)}")
+        return lost
+
+    def _forget_slots(self, project: Project) -> list[str]:
         with keeper(Cluster.of(project)) as slots:
             primary = only_primary(slots.observe())
             if not primary or not (known := next_record(primary)).lost:
                 return []
             if not slots.write(primary.name, replace(known, lost={})):
                 raise HaopError(f"{primary.name} did not store the acknowledgement", hint="haop status")
-        lost = [f"the logical slot {name}, which {what}" for name, what in known.lost.items()]
-        record(project, "acknowledge", f"lost: {'; '.join(lost)}")
-        return lost
+        return [f"the logical slot {name}, which {what}" for name, what in known.lost.items()]
 
 
 FEATURE = LogicalFeature()

@@ -27,6 +27,18 @@ def _lost(message: str, hint: str) -> Finding:
     return Finding(code="logical-slot-lost", severity=Severity.WARNING, message=message, hint=hint)
 
 
+def disabled(subscriptions: Sequence[str], command: str) -> Iterator[Finding]:
+    """Subscriptions whose tables a command has set back to an earlier time."""
+    for name in subscriptions:
+        yield Finding(
+            code="subscription-disabled",
+            severity=Severity.WARNING,
+            message=f"the subscription {name} is disabled: since haop {command} its tables may lack changes that the "
+            "publisher will not send again",
+            hint="drop it, empty its tables, and create it again; or, to leave it disabled: haop acknowledge",
+        )
+
+
 def without_copy(primary: Server, standbys: Sequence[Server]) -> list[str]:
     """The slots that a promotion of one of these standbys would leave behind."""
     return [name for name in primary.valid_slots if not all(standby.has_copy(name) for standby in standbys)]

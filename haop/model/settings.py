@@ -38,6 +38,12 @@ _COMMON: Mapping[str, str] = {
     "statement_timeout": "0", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0",
     "idle_session_timeout": "0",
 }  # fmt: skip
+# What a view or a generated column computes may depend on these. With PostgreSQL's own defaults.
+OF_RESULTS = {
+    "timezone": "GMT", "datestyle": "ISO, MDY", "intervalstyle": "postgres", "bytea_output": "hex",
+    "extra_float_digits": "1", "default_text_search_config": "pg_catalog.simple", "lc_monetary": "C", "lc_numeric": "C",
+    "lc_time": "C", "xmlbinary": "base64",
+}  # fmt: skip
 # Damaged pages must be errors, and a broken extension or trigger must not lock out the superuser.
 _SUPERUSER: Mapping[str, str] = {
     "lc_messages": "C",
@@ -133,6 +139,12 @@ def superuser_settings(major: int) -> Mapping[str, str]:
     """The settings of a superuser's session. A login event trigger may refuse sessions."""
     triggers = {"event_triggers": "off"} if nearest(major).login_triggers else {}
     return {**session_settings(major), **_SUPERUSER, **triggers}
+
+
+def restore_settings(major: int) -> Mapping[str, str]:
+    """The settings of a session that dumps or restores. It computes with those of the cluster and of the database."""
+    settings = superuser_settings(major).items()
+    return {name: value for name, value in settings if name.lower() not in {*OF_RESULTS, "client_encoding"}}
 
 
 def psql_settings(*, superuser: bool, public: bool, login: str = SUPERUSER) -> Mapping[str, str]:

@@ -8,6 +8,42 @@ from dataclasses import dataclass, replace
 from haop.errors import Refused
 
 
+@dataclass(frozen=True, slots=True)
+class Change:
+    """Functions or operator classes that give other results from a version on, so that stored ones are stale."""
+
+    what: str
+    functions: tuple[str, ...] = ()
+    classes: tuple[str, ...] = ()
+    spares_libc: bool = False  # databases whose locale provider is the C library
+    uses_dictionary: bool = False  # it concerns text search, too, where a configuration has the dictionary unaccent
+    characters: str = ""  # it concerns only tables with one of these, or with one that Unicode did not have before
+
+
+# From the sections "Migration" of the release notes. The stemmers, the rules of unaccent and the characters are from
+# comparing the versions, which tests/upgrade/test_results.py repeats.
+TEXT_SEARCH = Change(
+    "text search splits, folds or stems some words differently",
+    ("to_tsvector", "json_to_tsvector", "jsonb_to_tsvector", "ts_lexize", "to_tsquery", "plainto_tsquery"),
+)
+_TRIGRAMS = Change(
+    "pg_trgm takes letters from the locale provider",
+    ("show_trgm",),
+    ("gin_trgm_ops", "gist_trgm_ops"),
+    spares_libc=True,
+)
+_UNACCENT = Change("unaccent has other rules", ("unaccent",), uses_dictionary=True)
+_LTREE = Change("ltree folds the case of labels differently", classes=("gist_ltree_ops", "gist__ltree_ops"))
+_PHONETIC = Change("fuzzystrmatch reads letters differently", ("soundex", "metaphone", "dmetaphone", "dmetaphone_alt"))
+_UNICODE = Change(
+    "its Unicode has more letters",
+    (
+        "lower", "upper", "initcap", "casefold", "normalize", "is_normalized", "unicode_assigned", "unaccent",
+        "texticlike", "texticnlike", "textregexeq", "textregexne", "texticregexeq", "texticregexne", "regexp_replace",
+    ),
+)  # fmt: skip
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Version:
     """A major version. Templates have it as `version`."""
@@ -33,6 +69,7 @@ class Version:
     combines_by_links: bool = False  # pg_combinebackup --link
     reports_search_path: bool = False  # to the client, whenever it changes
     volume_above_data: bool = False  # in the official image: docker-library/postgres, pull request 1259
+    changes: tuple[Change, ...] = ()  # since the version before, so each row names its own
 
 
 # Each row has what changed since the one before.
@@ -58,6 +95,7 @@ _17 = replace(
     keeps_subscriptions=True,
     login_triggers=True,
     transaction_timeout=True,
+    changes=(_UNACCENT,),
 )
 _18 = replace(
     _17,
@@ -67,6 +105,13 @@ _18 = replace(
     combines_by_links=True,
     reports_search_path=True,
     volume_above_data=True,
+    changes=(
+        TEXT_SEARCH,
+        _TRIGRAMS,
+        _UNACCENT,
+        _LTREE,
+        replace(_UNICODE, characters=r"\u019b\u0264\u0363-\u036f\u1dd3-\u1de6"),
+    ),
 )
 _19 = replace(
     _18,
@@ -76,6 +121,7 @@ _19 = replace(
     min_recovery_offset=144,
     wal_magic=0xD122,
     max_locks_per_transaction=128,
+    changes=(TEXT_SEARCH, _TRIGRAMS, _PHONETIC, replace(_UNICODE, characters=r"\u0295\ua7d3\ua7d5")),
 )
 VERSIONS = {each.major: each for each in (_15, _16, _17, _18, _19)}
 

@@ -20,7 +20,7 @@ from haop.move import services
 from haop.operations import render, status, up
 from haop.postgres import examine, replication
 from haop.postgres.connection import connected
-from haop.project import CONFIG, guard_hold, intent, moved
+from haop.project import CONFIG, guard_hold, intent, moved, replacement
 from haop.project.audit import audited
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
@@ -60,9 +60,10 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
             moved.set_departure(new.project, None)  # before promotion: both must never be marked as moved
             _engine(new).take_over(Lsn.parse(departure.last), progress)
     services.stop(old)
+    replacement.begin(new.project, "move")
     moved.set_departure(new.project, None)
     moved.set_arrival(new.project, None)
-    return up.up(new, progress, lambda _plan: True, declarations=False)
+    return up.up(new, progress, lambda _plan: True)
 
 
 def unfenceable_reason(cluster: Cluster) -> str | None:
@@ -104,9 +105,10 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
         _engine(old).take_over(Lsn.parse(departure.last), progress)
     else:
         intent.begin(old.project, "move", departure.primary)  # `up` makes that node the primary again
+    replacement.begin(old.project, replacement.MOVE_BACK, are_older=True)
     moved.set_arrival(old.project, None)
     moved.set_departure(old.project, None)
-    return up.up(old, progress, lambda _plan: True, declarations=False)
+    return up.up(old, progress, lambda _plan: True)
 
 
 def uncopied_slots(old: Cluster) -> Sequence[str]:

@@ -73,11 +73,12 @@ def converge(cluster: Cluster, progress: Progress) -> None:
 
 
 @contextmanager
-def _session(cluster: Cluster, primary: Endpoint, database: str) -> Iterator[BoundedConnection]:
-    admin = replace(cluster.accounts.admin, database=database)
+def _session(cluster: Cluster, primary: Endpoint, database: str, **settings: str) -> Iterator[BoundedConnection]:
+    admin = cluster.accounts.admin
+    admin = replace(admin, database=database, session={**admin.session, **settings})
     try:
         with connected(primary, admin, answer_seconds=_ANSWER_SECONDS) as link:
-            link.execute("SET synchronous_commit = local")  # a synchronous standby may be missing
+            link.execute("SET search_path = pg_catalog; SET synchronous_commit = local")  # a standby may be missing
             yield link
     except ConnectionFailed as error:
         hint = "remove the cause, then: haop up; the details: haop logs"
@@ -156,9 +157,10 @@ def _create_databases(cluster: Cluster, link: BoundedConnection) -> None:
 
 
 def _create_extensions(cluster: Cluster, primary: Endpoint, database: DatabaseSpec) -> None:
-    with _session(cluster, primary, database.name) as link:
+    default_path = cluster.project.spec.parameters.get("search_path", '"$user", public')
+    with _session(cluster, primary, database.name, search_path=declared.EXTENSION_PATH) as link:
         for name in declared.missing_extensions(link, database.extensions):
-            declared.create_extension(link, name)
+            declared.create_extension(link, name, default_path)
             record(cluster.project, "change database", f"created extension {name} in {database.name}")
 
 

@@ -8,7 +8,7 @@ from haop.errors import Refused
 from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
-from haop.project import guard_hold, intent, losses, moved
+from haop.project import guard_hold, intent, losses, moved, replacement
 from haop.project.audit import audited
 from haop.system.progress import Progress
 
@@ -75,6 +75,7 @@ def _forget_data(cluster: Cluster) -> None:
     moved.set_arrival(cluster.project, None)
     losses.forget(cluster.project)
     intent.clear(cluster.project)
+    replacement.write(cluster.project, None)
     trends.forget(cluster.project)
     for feature in features():
         feature.after_deletion(cluster)

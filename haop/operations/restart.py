@@ -129,7 +129,7 @@ def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None
         for name in names:
             with progress.step(f"restart {name}"):
                 cluster.runtime.stop(name)
-                cluster.runtime.create(services, progress.step)
+                cluster.runtime.create({name: services[name]}, progress.step)
                 cluster.runtime.start(services[name])
                 wait_until(partial(works, name), deadline=60, pause=0.2, waiting_for=f"{name} to work again")
         engine.await_streaming(frozenset(), _STREAMING_SECONDS)  # commits may wait for one of them

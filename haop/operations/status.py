@@ -17,7 +17,8 @@ from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
-from haop.project import Project, intent, losses
+from haop.project import losses, unfinished
+from haop.project.record_file import Damaged
 
 _LOG = logging.getLogger(__name__)
 # Replication problems of the whole cluster. Those of a single node have the node's name.
@@ -34,6 +35,9 @@ class Assessment:
     findings: tuple[Finding, ...]
     health: Health
     sidecars: Mapping[str, ServiceState]
+    # Of a command that has replaced the data:
+    warnings: tuple[str, ...] = ()
+    refused_writes: tuple[Finding, ...] = ()  # also among the findings
 
 
 def observe(cluster: Cluster) -> Assessment:
@@ -86,7 +90,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
 
     of_records: _Parts = {
         "the runtime": services,
-        "the record of operations": partial(_unfinished, cluster.project),
+        "the record of operations": partial(unfinished.findings, cluster.project),
         "the record of losses": partial(losses.findings, cluster.project, silent_hosts),
         "the engine": partial(cluster.engine.findings, status),
     }
@@ -107,6 +111,8 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
             findings = tuple(each.revise(cluster, status, findings))
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")
+    with suppress(OSError):
+        findings = tuple(unfinished.with_hints_that_lead_out(cluster.project, findings))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     return Assessment(status, findings, health(status, findings), sidecars)
 
@@ -119,6 +125,8 @@ def _examined(part: str, examine: Callable[[], Iterable[Finding]]) -> Iterator[F
     """The findings of one part, as far as it gets; then why it got no further."""
     try:
         yield from examine()
+    except Damaged:  # the record of operations has that finding
+        return
     except Exception as error:  # noqa: BLE001 - not even a bug may hide the rest of an outage
         _LOG.debug("%s could not be examined", part, exc_info=error)
         yield not_examined(part, _reason(error))
@@ -130,18 +138,3 @@ def _reason(error: Exception) -> str:
     if isinstance(error, OSError):
         return f"{error.strerror} ({error.filename})" if error.filename else error.strerror or str(error)
     return f"a bug in haop ({type(error).__name__}); haop --verbose status shows where"  # its text may have secrets
-
-
-def _unfinished(project: Project) -> Iterator[Finding]:
-    if not (record := intent.read(project)):
-        return
-    if intent.is_running(project, record):
-        yield Finding(code="in-progress", severity=Severity.INFO, message=f"in progress: {record.summary}")
-    elif intent.read(project) == record:  # else it has ended just now
-        yield Finding(
-            code="interrupted",
-            severity=Severity.WARNING,
-            node=record.node,
-            message=f"interrupted: {record.summary}",
-            hint=f"repair the cluster: {record.remedy}",
-        )

@@ -6,16 +6,16 @@ from functools import partial
 from typing import TypeAlias
 
 from haop.cluster import Cluster, disks, orphans
-from haop.cluster.feature import features
+from haop.cluster.feature import Feature, features
 from haop.engines.base import ignore_event
 from haop.errors import Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
-from haop.operations import declared, placement, render, sizing, status, switchover
+from haop.operations import declared, ending, placement, render, sizing, status, switchover
 from haop.operations import restart as restarts
-from haop.project import applied, intent, load
+from haop.project import applied, intent, load, replacement
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.system.progress import Progress
@@ -42,6 +42,8 @@ def up(
 ) -> status.Assessment:
     """Start, clone or rejoin what is not running, apply `haop.toml` and `.env`, and verify replication.
 
+    If a command has replaced the data, this includes the tasks of `ending.py`.
+
     Args:
         cluster: the cluster.
         progress: reports each step.
@@ -55,6 +57,8 @@ def up(
         NoPrimary: no node may start as the primary, or two did.
         DeadlineExceeded: a step took too long; the next `haop up` continues from there.
     """
+    replaced = replacement.pending(cluster.project)
+    declarations = declarations and not (replaced and replacement.Task.DECLARATIONS in replaced.tasks)
     if declarations:
         declared.check(cluster)
     for feature in features():
@@ -85,11 +89,14 @@ def _up(
         raise Refused(problem[0], hint=problem[1])
     _kill_intruders(cluster)
     _complete_restore(cluster)
+    replaced = ending.prepare(cluster, progress)
+    hooks = _hooks(is_archive_late=bool(replaced and replacement.Task.ARCHIVE in replaced.tasks))
     for feature in features():
         feature.before_up(cluster)
     cluster.runtime.check(cluster.settings())
     sizing.require_memory(cluster.project.spec)
-    services = cluster.services()
+    late = {name for feature in features() if feature not in hooks for name in feature.late_sidecars}
+    services = {name: service for name, service in cluster.services().items() if name not in late}
     engine.check(services)
     if rearrangement:
         rearrangement.run(progress, ignore_event)
@@ -101,26 +108,45 @@ def _up(
         feature.before_start(cluster, orphan_names)
     with audited(cluster.project, "up") as outcome, disks.explain_disk_full(cluster):
         outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
-        if intent.read(cluster.project):
-            with progress.step("clean up after the interrupted command"):
-                for feature in features():
-                    feature.clean_up(cluster)
-                intent.clear(cluster.project)
+        _clean_up(cluster, progress)
         if prune and orphan_names:
             orphans.remove(cluster, orphan_names, progress)
             outcome.detail += f"; removed {', '.join(orphan_names)}"
         engine.record_hosts(forget_silent=prune)
-        for feature in features():
+        for feature in hooks:
             feature.after_up(cluster, progress)
-        assessment = _restart_outdated(cluster, outdated, progress, consent)
+        assessment = _restart_outdated(cluster, outdated, progress, consent, renews_routes=_renews_routes(cluster))
         if not any(finding.code == _RESTART_NEEDED for finding in assessment.findings):
             render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again
         if declarations:  # after the restarts: an extension may need their image, or their libraries
             declared.converge(cluster, progress)
         # These leave the health, and with it the exit code, as it is.
-        warnings = orphans.findings(() if prune else orphan_names) + sizing.findings(cluster.project.spec)
+        warnings = tuple(finding for finding in assessment.findings if finding.code == _RESTART_NEEDED)
+        if replaced:
+            assessment = ending.complete(cluster, replaced, progress)
+        warnings += orphans.findings(() if prune else orphan_names) + sizing.findings(cluster.project.spec)
         warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
         return replace(assessment, findings=tuple(dict.fromkeys((*assessment.findings, *warnings))))
+
+
+def require_startable(cluster: Cluster, *, with_backups: bool = True) -> None:
+    """Before the data are replaced: refuse what `up` would refuse afterwards. Changes nothing."""
+    for feature in _hooks(is_archive_late=not with_backups):
+        feature.before_up(cluster)
+    sizing.require_memory(cluster.project.spec)
+    render.check(cluster.project, cluster.stack())
+
+
+def _hooks(*, is_archive_late: bool) -> list[Feature]:
+    return [feature for feature in features() if not (is_archive_late and feature.late_sidecars)]
+
+
+def _clean_up(cluster: Cluster, progress: Progress) -> None:
+    if intent.read(cluster.project):
+        with progress.step("clean up after the interrupted command"):
+            for feature in features():
+                feature.clean_up(cluster)
+            intent.clear(cluster.project)
 
 
 def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool) -> str:
@@ -165,15 +191,29 @@ def _complete_restore(cluster: Cluster) -> None:
                 runtime.stop(node.name)
 
 
+def _renews_routes(cluster: Cluster) -> bool:
+    """Whether the endpoint and the pooler must get the nodes' programs at once, although clients are refused meanwhile.
+
+    A container keeps its older programs, which work with a newer server; those of a process may be uninstalled.
+    """
+    replaced = replacement.pending(cluster.project)
+    if not (replaced and replaced.is_other_cluster and replacement.Task.START in replaced.tasks):
+        return False
+    return replaced.are_older or not cluster.deployment.in_containers
+
+
 def _restart_outdated(
-    cluster: Cluster, outdated: Sequence[str], progress: Progress, consent: Callable[[Sequence[str]], bool]
+    cluster: Cluster, outdated: Sequence[str], progress: Progress, consent: Consent, *, renews_routes: bool
 ) -> status.Assessment:
     """Restart the outdated services, if `consent` allows it; otherwise add a finding to the assessment."""
     specs = cluster.project.spec.sidecars
     outdated = [name for name in outdated if not (name in specs and specs[name].is_guard)]  # its feature has done it
-    if without_clients := [name for name in outdated if name in specs and not specs[name].serves_clients]:
-        restarts.sidecars(cluster, without_clients, progress)
-        outdated = [name for name in outdated if name not in without_clients]
+    needs_no_consent = {
+        name for name, each in specs.items() if not each.serves_clients or (renews_routes and each.fits_version)
+    }
+    if unasked := [name for name in outdated if name in needs_no_consent]:
+        restarts.sidecars(cluster, unasked, progress)
+        outdated = [name for name in outdated if name not in unasked]
     changes = cluster.engine.pending(outdated)
     if not changes:
         return status.observe(cluster)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
+from haop.cluster.routes import Route
 from haop.engines.base import EventCallback
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.authentication import POOLER, derived_password
@@ -63,6 +64,17 @@ class PoolerFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         return _access_findings(cluster, status.primary.name) if status.primary else ()
+
+    def routes(self, cluster: Cluster) -> Iterator[Route]:
+        spec = cluster.project.spec
+        if not poolers(spec.sidecars) or not (primary := cluster.engine.observe().primary):
+            return
+        if _is_superuser(primary.endpoint, cluster.accounts.admin, spec.owner):
+            return
+        for name, pooler in poolers(spec.sidecars).items():
+            if cluster.runtime.state(name).state is not State.UNKNOWN:
+                address, inside = Endpoint("127.0.0.1", pooler.port), name if spec.hosts else None
+                yield Route(address=address, failure=_refused(name), inside=inside, pooled=True)
 
     def forget_timelines(self, cluster: Cluster) -> None:
         for pooled in RunningPooler.of(cluster):
@@ -263,10 +275,15 @@ def _access_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
         why = "it leads to a standby"
     except Unanswered as error:
         why = error.message
-    yield Finding(
+    found = _refused(Pooler.name)
+    yield replace(found, message=f"{found.message}: {why}")
+
+
+def _refused(name: str) -> Finding:
+    return Finding(
         code="pooler-refused",
         severity=Severity.ERROR,
-        node=Pooler.name,
-        message=f"the application cannot write through the pooler: {why}",
-        hint=f"create what it needs: haop up; see why: haop logs --node {Pooler.name}",
+        node=name,
+        message="the application cannot write through the pooler",
+        hint=f"create what it needs: haop up; see why: haop logs --node {name}",
     )

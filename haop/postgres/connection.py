@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any, LiteralString, TypeVar
 
 import psycopg
-from psycopg.abc import PQGen
+from psycopg.abc import Buffer, PQGen
+from psycopg.adapt import Loader
 from psycopg.rows import TupleRow
 
 from haop.errors import ConnectionFailed
@@ -137,6 +138,11 @@ class Login:
         }
 
 
+class _AnyBytes(Loader):
+    def load(self, data: Buffer) -> str:
+        return bytes(data).decode(errors="surrogateescape")
+
+
 class BoundedConnection(psycopg.Connection[TupleRow]):
     """A connection on which no statement waits longer than `answer_seconds` for a server that does not respond.
 
@@ -153,6 +159,13 @@ class BoundedConnection(psycopg.Connection[TupleRow]):
             if not error.sqlstate:  # no response; an error that the server sent leaves the connection open
                 self.pgconn.finish()
             raise
+
+    def accept_any_bytes(self) -> None:
+        """In a database with the encoding SQL_ASCII, read texts that are not UTF-8, too: with surrogate escapes."""
+        if self.info.parameter_status("server_encoding") == "SQL_ASCII":
+            self.execute("SET client_encoding = 'SQL_ASCII'")
+            for name in ("text", "name", "varchar", '"char"'):
+                self.adapters.register_loader(name, _AnyBytes)
 
     def interrupt(self) -> None:
         """Cancel the statement that another thread runs on this connection; does nothing if there is none."""

@@ -3,11 +3,11 @@
 A leftover record belongs to a haop that was killed: `haop up` and `haop drill heal` complete or undo the operation.
 """
 
-import json
 import os
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass
 
 from haop.project import Project, guard_hold, locks
+from haop.project.record_file import Damaged, RecordFile
 from haop.system import pids, state_file
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -56,7 +56,7 @@ def begin(project: Project, action: str, node: str) -> Intent:
 
 def write(project: Project, intent: Intent) -> None:
     """Write the record atomically."""
-    state_file.write(project.records / _RECORD, json.dumps(asdict(intent)))
+    _file(project).write(intent)
 
 
 def reserve(project: Project) -> None:
@@ -71,15 +71,9 @@ def reserve(project: Project) -> None:
 def read(project: Project) -> Intent | None:
     """The operation that is neither complete nor undone; None if there is none."""
     try:
-        document = json.loads((project.records / _RECORD).read_text(encoding="utf-8"))
-        intent = Intent(**{each.name: document[each.name] for each in fields(Intent) if each.name in document})
-        if all(isinstance(value, str) for value in (intent.action, intent.node, intent.at)):
-            return intent
-    except FileNotFoundError:
-        return None
-    except (ValueError, TypeError):
-        pass
-    return Intent(action=f"an unknown command, whose record {_RECORD} is damaged", node=_UNKNOWN, at=_UNKNOWN)
+        return _file(project).read()
+    except Damaged:  # the repair needs no detail, and the guard must go on
+        return Intent(action=f"an unknown command, whose record {_RECORD} is damaged", node=_UNKNOWN, at=_UNKNOWN)
 
 
 def is_running(project: Project, intent: Intent) -> bool:
@@ -96,4 +90,8 @@ def drill(project: Project) -> str | None:
 
 def clear(project: Project) -> None:
     """Remove the record: the operation is complete or undone."""
-    (project.records / _RECORD).unlink(missing_ok=True)
+    _file(project).write(None)
+
+
+def _file(project: Project) -> RecordFile[Intent]:
+    return RecordFile(project.records / _RECORD, Intent)

@@ -3,19 +3,15 @@
 A cluster that has moved is kept, and must not accept writes again while its successor does.
 """
 
-import json
-from dataclasses import asdict, dataclass
-from pathlib import Path
-from typing import Any
+from dataclasses import dataclass
 
-from haop.errors import Refused
 from haop.model.service import Endpoint
-from haop.project import STATE, Project, locks
-from haop.system import state_file
+from haop.project import Project
+from haop.project.record_file import RecordFile
 
 SOURCE_NODE = "elsewhere"  # the node name that stands for the source cluster's primary
-_DEPARTURE, _ARRIVAL = "moved.json", "arriving.json"
-_ALLOWED = {"move", "down", "logs", "events", "copy"}  # these still work on a moved cluster or an unfinished copy
+ARRIVAL = "arriving.json"
+_WITHOUT_IT = "find the other cluster in haop events; delete the file only if that one is stopped for good"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,24 +34,22 @@ class Arrival:
 
 def set_departure(project: Project, departure: Departure | None) -> None:
     """Record that the cluster has moved, so that commands refuse to start it; None removes the record."""
-    _write(project, _DEPARTURE, departure)
+    _departure(project).write(departure)
 
 
 def departure(project: Project) -> Departure | None:
     """The record of the cluster's move; None if it has not moved."""
-    found = _read(project, _DEPARTURE)
-    return Departure(**found) if found else None
+    return _departure(project).read()
 
 
 def set_arrival(project: Project, arrival: Arrival | None) -> None:
     """Record that the cluster is a copy of another one; None removes the record."""
-    _write(project, _ARRIVAL, arrival)
+    _arrival(project).write(arrival)
 
 
 def arrival(project: Project) -> Arrival | None:
     """The record of the cluster's source; None if the cluster is not a copy."""
-    found = _read(project, _ARRIVAL)
-    return Arrival(**found) if found else None
+    return _arrival(project).read()
 
 
 def source(project: Project) -> Endpoint | None:
@@ -64,36 +58,9 @@ def source(project: Project) -> Endpoint | None:
     return Endpoint(found.host, found.port) if found else None
 
 
-def require_not_moved(project: Project, command: str) -> None:
-    """Refuse a command that would start a moved cluster, or that is meant for its successor.
-
-    Raises:
-        Refused: the cluster has moved, or is a copy.
-    """
-    if command in _ALLOWED:
-        return
-    if (left := departure(project)) and (Path(left.to) / STATE / _ARRIVAL).exists():
-        locks.require_not_running(project, "move")
-        hint = f"complete it: haop -C {project.root} move {left.to}"
-        raise Refused(f"the move to {left.to} is not finished, and writes are stopped", hint=hint)
-    if left:
-        hint = f"work there: haop -C {left.to} status; to move back: haop move --back"
-        raise Refused(f"this cluster has moved to {left.to}", hint=hint)
-    if copy := arrival(project):
-        locks.require_not_running(project, "move")
-        hint = f"complete the move: haop -C {copy.origin} move {project.root}; what it does: haop logs"
-        raise Refused(f"this cluster is a copy of the one in {copy.origin}", hint=hint)
+def _departure(project: Project) -> RecordFile[Departure]:
+    return RecordFile(project.state / "moved.json", Departure, _WITHOUT_IT)
 
 
-def _write(project: Project, name: str, record: Departure | Arrival | None) -> None:
-    if record:
-        state_file.write(project.state / name, json.dumps(asdict(record)))
-    else:
-        (project.state / name).unlink(missing_ok=True)
-
-
-def _read(project: Project, name: str) -> dict[str, Any] | None:
-    try:
-        return dict(json.loads((project.state / name).read_text(encoding="utf-8")))
-    except FileNotFoundError:
-        return None
+def _arrival(project: Project) -> RecordFile[Arrival]:
+    return RecordFile(project.state / ARRIVAL, Arrival, _WITHOUT_IT)

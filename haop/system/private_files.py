@@ -6,6 +6,7 @@ If haop runs as root, call these functions with that user's rights (`RunAs.files
 import errno
 import os
 import stat
+import threading
 from pathlib import Path
 
 from haop.errors import HaopError
@@ -16,7 +17,8 @@ _NO_LINK = "haop does not follow links in this folder: the servers' user can cha
 
 def write(path: Path, text: str, spare_file: Path | None = None) -> None:
     """Replace a file atomically and flush it, but not its folder; may use the disk blocks of the file `spare_file`."""
-    temporary = path.with_name(f"{path.name}.new")
+    # The guard's monitoring writes a service's files, too, and takes no lock.
+    temporary = path.with_name(f"{path.name}.new-{threading.get_native_id()}")
     temporary.unlink(missing_ok=True)
     if spare_file and _is_file(spare_file):
         descriptor, temporary = os.open(spare_file, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK), spare_file

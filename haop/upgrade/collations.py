@@ -23,6 +23,7 @@ def uses(cluster: Cluster, node: str, names: Sequence[str]) -> list[Collation]:
     for name in names:
         login = replace(cluster.accounts.admin, database=name)
         with connected(cluster.runtime.endpoint(node), login, answer_seconds=300) as link:
+            link.accept_any_bytes()
             found += [Collation(name, *row) for row in link.execute(query("upgrade/collations"))]
     return found
 

@@ -33,6 +33,8 @@ def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | Non
         raise Refused(f"the cluster has PostgreSQL {spec.postgres}, which is newer than {version}", hint=hint)
     if version not in POSTGRES_VERSIONS:
         raise Refused(f"this haop does not know PostgreSQL {version}", hint=f"it runs {SUPPORTED}")
+    if version == spec.postgres and not (image or bindir):
+        return current(spec)
     if not spec.deployment.in_containers:
         if image:
             raise Refused("--image: these nodes are processes", hint="name the folder of the new programs: --bindir")

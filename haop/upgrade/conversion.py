@@ -1,15 +1,29 @@
 """One conversion of a clone of the primary into a cluster of the new version: the rehearsal, or the final one."""
 
-from collections.abc import Callable, Mapping
+import json
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
+from haop.model import settings as session
+from haop.postgres.connection import query
 from haop.upgrade import jobs
 from haop.upgrade.databases import Offer, Source
+from haop.upgrade.record import Programs
+from haop.upgrade.stored_results import Dependent
 
 CLONE = "haop_upgrade"  # its application_name on the primary
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """What the cluster is to become, and how."""
+
+    programs: Programs
+    by_dump: bool = False
+    ctype: str | None = None  # for the databases that have C
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,15 +34,15 @@ class Conversion:
     new: Cluster
     node: str
     source: Source
-    by_dump: bool
+    target: Target
+    indexes: Sequence[Dependent] = ()  # to rebuild after pg_upgrade
 
     def prepare(self) -> Offer:
         """Create the empty cluster of the new version, and ask what it has."""
         jobs.run(self.old, self.node, "begin", self._method)
         environment = {**self._environment, "HAOP_QUERY": self.source.programs_query}
-        lines = jobs.run(
-            self.new, self.node, "prepare", self._method, *self.source.initdb_options, environment=environment
-        )
+        options = self.source.initdb_options(self.target.ctype)
+        lines = jobs.run(self.new, self.node, "prepare", self._method, *options, environment=environment)
         return Offer.parse(self.source, jobs.values(lines, "answer")[-1])
 
     def clone(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[jobs.RunningJob]:
@@ -36,7 +50,7 @@ class Conversion:
         return self._started(self.old, "clone", say, final=final)
 
     def convert(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[jobs.RunningJob]:
-        """Says "waiting"; then, some time after the clone's "cloned", "converted"."""
+        """Says "waiting"; then, after the clone's "cloned", "converted". A dump says "restored" before."""
         return self._started(self.new, "convert", say, final=final)
 
     def discard(self) -> None:
@@ -52,16 +66,23 @@ class Conversion:
 
     @property
     def _method(self) -> str:
-        return "dump" if self.by_dump else "link"
+        return "dump" if self.target.by_dump else "link"
 
     @property
     def _environment(self) -> Mapping[str, str]:
         peer, user = self.old.peer_addresses()[self.node], _quoted(self.old.secrets.replication_user, "\\'")
+        indexes: dict[int, list[int]] = {}
+        for index in self.indexes:
+            indexes.setdefault(index.database_oid, []).append(index.oid)
         return {
+            "HAOP_OPTIONS": session.options(session.restore_settings(self.old.project.spec.postgres)),
+            "HAOP_INDEXES": json.dumps(indexes, separators=(",", ":")) if indexes else "",
+            "HAOP_CONTENTS": query("upgrade/contents"),
+            "HAOP_CTYPE": self.target.ctype or "",
             "HAOP_SUPERUSER": self.source.superuser,
             "HAOP_SETTINGS": "\n".join(f"{name} = {_quoted(value)}" for name, value in self.source.settings.items()),
             "HAOP_PRIMARY": f"host={peer.host} port={peer.port} user={user} application_name={CLONE}",
-            "HAOP_CHECKSUMS": "yes" if self.by_dump or self.source.has_checksums else "",
+            "HAOP_CHECKSUMS": "yes" if self.target.by_dump or self.source.has_checksums else "",
         }
 
 

@@ -1,20 +1,23 @@
 """The SQL of an upgrade: what the primary has before, and what each database needs afterwards."""
 
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
 
 import psycopg
 
 from haop.cluster import Cluster
-from haop.errors import ConnectionFailed, NoPrimary
-from haop.postgres.connection import BoundedConnection, connected, query, reason
+from haop.errors import ConnectionFailed, NoPrimary, Refused
+from haop.model.settings import OF_RESULTS
+from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
 
 _NAMED_TABLES = 5
 _UNKNOWN_ROWS = "the number of changed rows is unknown"
 _LONG_SECONDS = 24 * 3600.0  # a statement that takes as long as the data are large
 _UNLOGGED = "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"
+_OPEN_DATABASES = "SELECT datname::text FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
 _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-provider=builtin", "--builtin-locale")}
 
 
@@ -50,18 +53,23 @@ class Source:
     subscriptions: Sequence[str]
     slots: Sequence[str]
     closed: Sequence[str]  # databases that allow no connections
-    extensions: frozenset[tuple[str, str]]  # name and version
+    invalid: Sequence[str]  # databases whose DROP was interrupted
+    prepared: Sequence[str]  # transactions, each with its database
+    identifier: str
+    ascii_ctype: Sequence[str]  # databases in UTF-8 whose LC_CTYPE is C
+    extensions: Mapping[tuple[str, str], Sequence[str]]  # name and version, with the databases that have it
     collations: Sequence[Collation]
     unlogged: Sequence[str]  # tables and sequences, each with its database
 
-    @property
-    def initdb_options(self) -> tuple[str, ...]:
+    def initdb_options(self, ctype: str | None) -> tuple[str, ...]:
+        """With `ctype`, the new cluster has that LC_CTYPE in place of C."""
+        is_ascii = self.ctype in {"C", "POSIX"} and self.encoding == "UTF8"
         provider = _PROVIDERS.get(self.provider)
         return (
             f"--encoding={self.encoding}",
             "--locale=C",
             f"--lc-collate={self.collate}",
-            f"--lc-ctype={self.ctype}",
+            f"--lc-ctype={ctype if ctype and is_ascii else self.ctype}",
             f"--wal-segsize={self.segment_bytes >> 20}",
             *((provider[0], f"{provider[1]}={self.locale}") if provider else ()),
         )
@@ -88,20 +96,38 @@ class Offer:
         changed = [(each, version) for each, version in pairs if version != each.actual]
         return cls(found["extensions"], changed, tuple(found["build"]))
 
+    def missing(self, source: Source) -> str:
+        """The extensions and collations that it lacks, with the databases that use them; "" if it has all."""
+        lacking = [
+            *(
+                f"the extension {name} of the database {', '.join(users)}"
+                for (name, _), users in sorted(source.extensions.items())
+                if name not in self.extensions
+            ),
+            *(
+                f"the collation {each.locale} of the database {each.database}"
+                for each, there in self.changed_collations
+                if there == "missing"
+            ),
+        ]
+        return "; ".join(lacking)
+
 
 def examine(cluster: Cluster) -> Source:
     """Ask the primary, in every database."""
-    extensions: set[tuple[str, str]] = set()
+    extensions: dict[tuple[str, str], list[str]] = {}
     collations: list[Collation] = []
     unlogged: list[str] = []
     for database, link in each_database(cluster):
-        extensions.update(link.execute("SELECT extname::text, extversion FROM pg_extension"))
+        for name, version in link.execute("SELECT extname::text, extversion FROM pg_extension"):
+            extensions.setdefault((name, version), []).append(database)
         collations += [Collation(database, *row) for row in link.execute(query("upgrade/collations"))]
         unlogged += [f"{name} of {database}" for (name,) in link.execute(_UNLOGGED)]
     with primary(cluster) as link:
-        cursor = link.execute(query("upgrade/cluster"))
+        cursor = link.execute(query("upgrade/cluster"), [[*OF_RESULTS]])
         values = dict(zip((column.name for column in cursor.description or ()), cursor.fetchall()[0], strict=True))
-    return Source(**values, extensions=frozenset(extensions), collations=collations, unlogged=unlogged)
+    values["settings"] = OF_RESULTS | values["settings"]
+    return Source(**values, extensions=extensions, collations=collations, unlogged=unlogged)
 
 
 def primary(cluster: Cluster, database: str = "postgres") -> AbstractContextManager[BoundedConnection]:
@@ -110,20 +136,45 @@ def primary(cluster: Cluster, database: str = "postgres") -> AbstractContextMana
     Raises:
         NoPrimary: there is none.
     """
+    return _connected(cluster, replace(cluster.accounts.admin, database=database))
+
+
+def _connected(cluster: Cluster, login: Login) -> AbstractContextManager[BoundedConnection]:
     if not (node := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
-    return connected(node.endpoint, replace(cluster.accounts.admin, database=database), answer_seconds=_LONG_SECONDS)
+    return connected(node.endpoint, login, answer_seconds=_LONG_SECONDS)
+
+
+@contextmanager
+def session(cluster: Cluster, login: Login) -> Iterator[BoundedConnection]:
+    """A session on the primary that can read any name. A statement with such a name needs `run`."""
+    with _connected(cluster, login) as link:
+        link.accept_any_bytes()
+        yield link
+
+
+def run(link: BoundedConnection, statement: str) -> list[tuple[object, ...]]:
+    """Run a statement that has names from that session; returns its rows."""
+    cursor = link.execute(statement.encode(errors="surrogateescape"))
+    return cursor.fetchall() if cursor.rownumber is not None else []
 
 
 def names(cluster: Cluster) -> list[str]:
-    """The databases that allow connections."""
-    with primary(cluster) as link:
-        return [name for (name,) in link.execute("SELECT datname::text FROM pg_database WHERE datallowconn ORDER BY 1")]
+    """The databases that allow connections.
+
+    Raises:
+        Refused: the name of one is not UTF-8, so that haop cannot connect to it.
+    """
+    with session(cluster, cluster.accounts.admin) as link:
+        found = [name for (name,) in link.execute(_OPEN_DATABASES)]
+    if odd := [name for name in found if re.search("[\udc80-\udcff]", name)]:
+        raise Refused(f"the name of the database {odd[0]!a} is not UTF-8", hint="ALTER DATABASE ... RENAME TO ...")
+    return found
 
 
 def each_database(cluster: Cluster) -> Iterator[tuple[str, BoundedConnection]]:
     for name in names(cluster):
-        with primary(cluster, name) as link:
+        with session(cluster, replace(cluster.accounts.admin, database=name)) as link:
             yield name, link
 
 
@@ -133,9 +184,9 @@ def execute(cluster: Cluster, database: str, *statements: str) -> None:
     Raises:
         ConnectionFailed: with the server's error.
     """
-    with primary(cluster, database) as link:
+    with session(cluster, replace(cluster.accounts.admin, database=database)) as link:
         for statement in ("SET synchronous_commit = local", *statements):
-            link.execute(statement.encode())
+            run(link, statement)
 
 
 def analyse(cluster: Cluster, say: Callable[[str], None], *, rough: bool = False) -> list[str]:
@@ -151,7 +202,7 @@ def analyse(cluster: Cluster, say: Callable[[str], None], *, rough: bool = False
             link.execute("SET default_statistics_target = 1")
         for (table,) in link.execute(query("upgrade/to_analyse"), [rough]).fetchall():
             try:
-                link.execute(f"ANALYZE (SKIP_LOCKED {rough}) {table}".encode())
+                run(link, f"ANALYZE (SKIP_LOCKED {rough}) {table}")
             except psycopg.Error as error:  # as of a function in an index
                 if link.closed:
                     raise
@@ -186,7 +237,10 @@ def counters(cluster: Cluster) -> str:
 
 
 def written_rows(cluster: Cluster, since: str) -> str:
-    """A clause that names the tables with the most changed rows since `counters` returned that text."""
+    """A clause that names the tables with the most changed rows since `counters` returned that text.
+
+    The counters miss open sessions, TRUNCATE and dropped tables, so they never prove that nothing was written.
+    """
     try:
         if counters(cluster) != since:
             return _UNKNOWN_ROWS
@@ -198,7 +252,7 @@ def written_rows(cluster: Cluster, since: str) -> str:
     except (NoPrimary, ConnectionFailed):
         return _UNKNOWN_ROWS
     if not found:
-        return "the primary has counted no changed rows"
+        return _UNKNOWN_ROWS
     named = ", ".join(text for _, text in sorted(found, key=lambda pair: -pair[0])[:_NAMED_TABLES])
     more = f", and others in {len(found) - _NAMED_TABLES} tables" if len(found) > _NAMED_TABLES else ""
-    return f"the primary has counted these changed rows: {named}{more}"
+    return f"the primary has counted at least these changed rows: {named}{more}"

@@ -1,52 +1,32 @@
-"""The findings about an upgrade that is not finished."""
+"""The upgrade's part of the last steps after the data were replaced: extensions and statistics."""
 
 from collections.abc import Iterator
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
-from haop.model.finding import Finding, Severity
-from haop.model.status import ClusterStatus
-from haop.project import locks
-from haop.upgrade import record
+from haop.project.replacement import Replacement, Task
+from haop.system.progress import Progress
+from haop.upgrade import databases, record
+from haop.upgrade.record import Phase
 
 
 class UpgradeFeature(Feature):
-    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-        yield from _minor(cluster)
-        if not (begun := record.read(cluster.project)):
-            return
-        if begun.is_settled:
-            # Without a hint, which would change the exit code of `haop status --strict`.
-            message = f"the data of PostgreSQL {begun.unused.postgres} are kept; to delete them: haop upgrade --finish"
-            yield Finding(code="upgrade-data-kept", severity=Severity.INFO, message=message)
-        elif (holder := locks.command(cluster.project)) and holder["command"] == "upgrade":
-            yield Finding(code="upgrade-running", severity=Severity.INFO, message=f"{begun.summary} is running")
-        else:
-            yield Finding(
-                code="upgrade-interrupted",
-                severity=Severity.ERROR if begun.is_switching else Severity.WARNING,
-                message=f"{begun.summary} was interrupted",
-                hint=begun.remedy,
-            )
+    def after_replacement(self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress) -> list[str]:
+        return [*_statistics(cluster, progress)] if task is Task.STATISTICS else []
 
     def after_deletion(self, cluster: Cluster) -> None:
         record.clear(cluster.project)
-        record.clear_minor(cluster.project)
+        record.write_minor(cluster.project, None)
 
 
-def _minor(cluster: Cluster) -> Iterator[Finding]:
-    if (left := record.read_minor(cluster.project)) is None:
-        return
-    if (holder := locks.command(cluster.project)) and holder["command"] == "upgrade":
-        yield Finding(code="upgrade-running", severity=Severity.INFO, message="a minor upgrade is running")
-        return
-    names = ", ".join(sorted({name for name, _ in left}))
-    yield Finding(
-        code="upgrade-interrupted",
-        severity=Severity.WARNING,
-        message="a minor upgrade is not complete" + (f": indexes on text may be wrong in {names}" if left else ""),
-        hint=record.MINOR_REMEDY,
-    )
+def _statistics(cluster: Cluster, progress: Progress) -> Iterator[str]:
+    if (begun := record.read(cluster.project)) and not begun.has_returned:
+        if begun.phase is Phase.SERVING:
+            record.write(cluster.project, begun, Phase.DONE)
+        with progress.step("update extensions" if begun.update_extensions else "look for outdated extensions"):
+            yield from databases.update_extensions(cluster, agreed=begun.update_extensions)
+    with progress.step("make statistics") as say:
+        yield from databases.analyse(cluster, say)
 
 
 FEATURE = UpgradeFeature()

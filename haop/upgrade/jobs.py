@@ -85,7 +85,7 @@ def started(
         script=rendering.script("upgrade.sh", cluster.project.spec),
         arguments=arguments,
         environment=environment or {},
-        has_network=arguments[0] == "clone",
+        has_network=arguments[0] in {"clone", "readmit"},
         image=cluster.engine.image if isinstance(cluster.engine, Upgradable) else None,
     )
 

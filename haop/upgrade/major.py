@@ -6,30 +6,29 @@ node's data; the old data of all nodes are set aside. `record.py` has the phases
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from haop.backup import upgrade as backups
 from haop.backup.repository import local_time
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import features, planned_stop, stop_features
 from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
 from haop.model.server import Role
-from haop.model.service import State
+from haop.model.service import Endpoint, State
 from haop.operations import render, status, up
 from haop.postgres import replication
-from haop.project import Project, guard_hold
+from haop.project import Project, guard_hold, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
-from haop.upgrade import configuration, databases, jobs, record
+from haop.upgrade import configuration, databases, jobs, record, rehearsal
 from haop.upgrade.conversion import CLONE, Conversion
 from haop.upgrade.record import Phase, Programs, Record
-from haop.upgrade.rehearsal import whole_primary
 
+BACK = "upgrade --back"
 _START_SECONDS = 300.0
 _REPLAYED = """SELECT coalesce(bool_or(replay_lsn >= %s::pg_lsn), false), count(*)
     FROM pg_stat_replication WHERE application_name = %s"""
@@ -51,13 +50,16 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
     Raises:
         HaopError: a step failed. Until the new primary starts, the cluster returns to the old version by itself.
     """
+    conversion = rehearsal.renewed(conversion, progress)
     old, new = conversion.old, conversion.new
     begun = Record(
         phase=Phase.SWITCHING,
         before=configuration.current(old.project.spec),
         after=configuration.current(new.project.spec),
         primary=conversion.node,
-        by_dump=conversion.by_dump,
+        by_dump=conversion.target.by_dump,
+        ctype=conversion.target.ctype,
+        identifier=conversion.source.identifier,
         update_extensions=update_extensions,
     )
     with audited(old.project, "upgrade", node=conversion.node) as outcome:
@@ -89,8 +91,6 @@ def resume(project: Project, begun: Record, progress: Progress) -> Result:
             _exclude_others(new, progress)
             _configure(new, begun.after, begun.primary, progress)
             _start_primary(new, begun, progress)
-        else:
-            up.up(new, progress, declarations=False)
         return _complete(new, begun, progress)
 
 
@@ -104,8 +104,8 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
                 link.execute("SELECT pg_create_physical_replication_slot(%s, true, true)", [CLONE])
                 clone = running.enter_context(conversion.clone(say, final=True))
                 clone.until("following")
-                _catch_up(old)
-        if whole_primary(old) != node:
+                _catch_up(old, node)
+        if rehearsal.whole_primary(old) != node:
             raise HaopError("the primary has changed meanwhile")
         with progress.step("checkpoint; the clone catches up"):
             record.write(old.project, begun, Phase.SWITCHING)
@@ -116,7 +116,7 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
                 old.engine.keep_primary(node)
             convert = running.enter_context(conversion.convert(say, final=True))
             convert.until("waiting")
-            _catch_up(old)
+            _catch_up(old, node)
         with planned_stop(old, force=True, cancellable=False) as note:
             stopped_at = SYSTEM_CLOCK.monotonic()
             with progress.step(f"stop {node}; the clone takes its last record"):
@@ -126,9 +126,12 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
             with progress.step("stop the standbys, and set their data aside"):
                 standbys = [each.name for each in old.project.spec.nodes if each.name != node]
                 _on_each(standbys, old.runtime.stop)
-                _on_each(standbys, lambda name: jobs.run(old, name, "set-aside"))
+                _on_each(standbys, lambda name: jobs.run(old, name, "set-aside", environment=begun.side(new=False)))
             _configure(new, begun.after, node, progress)
             with progress.step(f"convert the clone to PostgreSQL {begun.after.postgres}"):
+                if begun.by_dump:
+                    convert.until("restored")
+                    clone.until()  # or its failure would be awaited for ever
                 convert.until("converted")
     return stopped_at
 
@@ -139,9 +142,11 @@ def _exclude_others(cluster: Cluster, progress: Progress) -> None:
         cluster.engine.begin_upgrade(progress)
 
 
-def _catch_up(cluster: Cluster) -> None:
+def _catch_up(cluster: Cluster, node: str) -> None:
     """Write a checkpoint, which makes the shutdown quick, and wait until the clone has replayed it."""
     with databases.primary(cluster) as link:
+        if Endpoint(link.info.host, link.info.port) != cluster.runtime.endpoint(node):
+            raise HaopError("the primary has changed meanwhile")
         link.execute("CHECKPOINT")
         position, seen_at = str(replication.write_token(link, "haop upgrade")), SYSTEM_CLOCK.monotonic()
 
@@ -186,24 +191,27 @@ def _start_primary(cluster: Cluster, begun: Record, progress: Progress) -> None:
 
 
 def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
-    """Everything after the new primary's start."""
+    """Everything after the new primary's start. Only the standbys and the guard must succeed."""
+    replacement.begin(new.project, "upgrade", is_other_cluster=True, statistics=True)
     if begun.phase is Phase.STARTING:
-        with progress.step("make rough statistics") as say:
+        with suppress(HaopError):  # then the way back cannot count what it loses
+            begun = replace(begun, counters=databases.counters(new))
+        record.write(new.project, begun, Phase.SERVING)
+        # The clones may take hours, in which the planner would have to guess.
+        with suppress(HaopError), progress.step("make rough statistics") as say:
             databases.analyse(new, say, rough=True)
-        backups.switch_history(new, progress)
-        begun = record.write(new.project, replace(begun, counters=databases.counters(new)), Phase.SERVING)
+    with suppress(HaopError):  # the next upgrade deletes it, too
         jobs.run(new, begun.primary, "discard")
-        up.up(new, progress, declarations=False)
-    with guard_hold.release(new.project, "upgrade"):
-        with progress.step("update extensions" if begun.update_extensions else "look for outdated extensions"):
-            warnings = databases.update_extensions(new, agreed=begun.update_extensions)
-        with progress.step("make statistics") as say:
-            warnings += databases.analyse(new, say)
-        backups.take_first_backup(new, progress)
-    record.write(new.project, begun, Phase.DONE)
-    if pending := new.engine.pending():
+    return complete(new, progress)
+
+
+def complete(cluster: Cluster, progress: Progress) -> Result:
+    """The last steps, on the data of either version."""
+    assessment = up.up(cluster, progress)
+    warnings = [*assessment.warnings]
+    if pending := cluster.engine.pending():
         warnings.append(f"a restart is left for {', '.join(sorted(pending.waiting))}; when it suits you: haop up --yes")
-    return Result(new, status.observe(new), warnings)
+    return Result(cluster, assessment, warnings)
 
 
 def loss(cluster: Cluster, begun: Record) -> str | None:
@@ -211,7 +219,7 @@ def loss(cluster: Cluster, begun: Record) -> str | None:
     if not begun.started_at:
         return None
     since = f"every write since {local_time(datetime.fromisoformat(begun.started_at))}"
-    if cluster.project.spec.postgres != begun.after.postgres:
+    if begun.phase is Phase.RETURNING:
         return since
     return f"{since}; {databases.written_rows(cluster, begun.counters)}"
 
@@ -233,8 +241,9 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
     nodes = [name for name in nodes if name not in silent]
     jobs.get_programs(old, progress)
     render.check(project, old.stack())
-    if begun.started_at:
-        _require_old_data(old, begun.primary)
+    if has_run := bool(begun.started_at):
+        up.require_startable(old, with_backups=False)
+        _require_old_data(old, begun)
     with audited(project, "upgrade --back", node=begun.primary) as outcome:
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
         begun = record.write(project, begun, Phase.RETURNING)
@@ -243,30 +252,27 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         _exclude_others(old, progress)
         with planned_stop(new, force=True, cancellable=False) as note:
             with progress.step(f"put the data of PostgreSQL {begun.before.postgres} back"):
-                if begun.started_at:
+                if has_run:
                     _stop_nodes(new, note)
-                _on_each(nodes, lambda name: jobs.run(new, name, "set-aside"))
+                _on_each(nodes, lambda name: jobs.run(new, name, "set-aside", environment=begun.side(new=True)))
                 _on_each(nodes, lambda name: jobs.run(old, name, "put-back"), at_once=False)
             _configure(old, begun.before, begun.primary, progress)
+            if has_run:
+                jobs.run(old, begun.primary, "readmit", old.secrets.admin_user)
             _start_primary(old, begun, progress)
-        backups.switch_history(old, progress)
-        if begun.started_at:
+        replacement.begin(project, BACK, are_older=has_run, is_other_cluster=has_run)
+        if has_run:
             record.write(project, replace(begun, has_returned=True), Phase.DONE)
         else:
-            jobs.run(old, begun.primary, "discard", str(begun.after.postgres))
+            jobs.run(old, begun.primary, "discard", begun.folder(new=True))
             record.clear(project)
-        assessment = up.up(old, progress, declarations=False)
-        if begun.started_at:  # the old version's backups may have been pruned
-            backups.take_first_backup(old, progress)
-            assessment = status.observe(old)
-        return Result(old, assessment)
+        return complete(old, progress)
 
 
-def _require_old_data(old: Cluster, node: str) -> None:
-    if "missing" in jobs.run(old, node, "find"):
-        version = old.project.spec.postgres
+def _require_old_data(old: Cluster, begun: Record) -> None:
+    if "missing" in jobs.run(old, begun.primary, "find", environment=begun.side(new=False)):
         raise Refused(
-            f"{node} no longer has the data of PostgreSQL {version}, in its folder postgres-{version}",
+            f"{begun.primary} no longer has {begun.data(new=False)}, in its folder {begun.folder(new=False)}",
             hint="backups from before the upgrade: haop backup list; to give up the way back: haop upgrade --finish",
         )
 
@@ -283,13 +289,12 @@ def _stop_nodes(cluster: Cluster, note: Callable[[str, str], None]) -> None:
 
 def finish(cluster: Cluster, begun: Record, progress: Progress) -> None:
     """Delete the data of the version that does not run."""
-    version = begun.unused.postgres
     with audited(cluster.project, "upgrade --finish") as outcome, guard_hold.release(cluster.project, "upgrade"):
-        outcome.detail = f"deleted the data of PostgreSQL {version}"
+        outcome.detail = f"deleted {begun.unused_data}"
         begun = record.write(cluster.project, begun, Phase.FINISHING)
         for node in cluster.project.spec.nodes:
-            with progress.step(f"delete the data of PostgreSQL {version} on {node.name}"):
-                jobs.run(cluster, node.name, "discard", str(version))
+            with progress.step(f"delete {begun.unused_data} on {node.name}"):
+                jobs.run(cluster, node.name, "discard", begun.folder(new=begun.has_returned))
         record.clear(cluster.project)
 
 

@@ -16,7 +16,7 @@ from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, images, jobs, record
-from haop.upgrade.conversion import Conversion
+from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Collation, Offer
 from haop.upgrade.jobs import StepFailed
 from haop.upgrade.record import Programs
@@ -75,6 +75,16 @@ class Plan:
                 for table in use.partitioned
             ),
         ]
+
+    def document(self) -> dict[str, object] | None:
+        """For `--json`."""
+        changes = [
+            {"database": use.database, "locale": use.locale, "from": use.recorded, "to": there}
+            | {"indexes": [*use.indexes]}
+            for use, there in self.changed
+        ]
+        steps = {"method": "rolling", "version": version(self.build.number), "image_id": self.build.image}
+        return None if self.is_empty else {**steps, "restart": [*self.outdated], "collations": changes}
 
     def lines(self) -> Iterator[str]:
         for name, build in self.outdated.items():
@@ -181,7 +191,7 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
         with guard_hold.release(project, "upgrade"):
             _rebuild(found, progress)
         outcome.detail += f"; rebuilt {len(found.indexes)} indexes" if found.indexes else ""
-        record.clear_minor(project)
+        record.write_minor(project, None)
     return status.observe(new), [*found.warnings, *databases.update_extensions(new, agreed=False)]
 
 
@@ -192,7 +202,8 @@ def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer
         which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
         raise Refused(f"the new programs have {which}", hint="name a build like the old one: --bindir")
     source = databases.examine(old)
-    trial = Conversion(old=new, new=new, node=node, source=source, by_dump=True)  # a dump needs no old programs
+    target = Target(configuration.current(new.project.spec), by_dump=True)  # a dump needs no old programs
+    trial = Conversion(old=new, new=new, node=node, source=source, target=target)
     hint = "choose programs that have what the cluster uses"
     try:
         with progress.step("examine the programs"):
@@ -201,12 +212,8 @@ def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer
         raise Refused(f"the new programs do not fit; the cluster is unchanged: {error.message}", hint=hint) from error
     finally:
         trial.discard()
-    if missing := sorted({name for name, _ in source.extensions} - {*offer.extensions}):
-        raise Refused(f"the new programs lack the extension {', '.join(missing)}", hint=hint)
-    for collation, there in offer.changed_collations:
-        if there == "missing":
-            subject = f"the collation {collation.locale} of the database {collation.database}"
-            raise Refused(f"the new programs lack {subject}", hint=hint)
+    if missing := offer.missing(source):
+        raise Refused(f"the new programs lack {missing}", hint=hint)
     return offer
 
 

@@ -3,14 +3,12 @@
 That of a minor upgrade, `.haop/upgrade-minor.json`, lists the collations whose indexes are still to be rebuilt.
 """
 
-import json
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
-from pathlib import Path
+from shlex import quote
 
-from haop.errors import Refused
 from haop.project import Project
-from haop.system import state_file
+from haop.project.record_file import RecordFile
 
 MINOR_REMEDY = "complete the upgrade: haop up; haop upgrade"
 
@@ -20,7 +18,7 @@ class Phase(StrEnum):
 
     SWITCHING = "switching"  # the old nodes stop; the new version has not run yet
     STARTING = "starting"  # the new primary has its data, and may have accepted writes
-    SERVING = "serving"  # standbys, statistics, extensions or the first backup may be missing
+    SERVING = "serving"  # the standbys or the guard may be missing
     DONE = "done"  # also after a return; the other version's data are kept
     RETURNING = "returning"  # to the old version
     FINISHING = "finishing"  # the kept data are being deleted
@@ -45,6 +43,8 @@ class Record:
     primary: str
     by_dump: bool
     update_extensions: bool
+    ctype: str | None = None
+    identifier: str = ""  # the system identifier of the old data
     started_at: str | None = None  # ISO 8601: the new version may have writes since then
     counters: str = ""  # identifies the statistics that have counted these writes
     has_returned: bool = False
@@ -60,12 +60,36 @@ class Record:
         return self.phase in {Phase.DONE, Phase.FINISHING}
 
     @property
-    def unused(self) -> Programs:
-        """The version whose data are set aside."""
-        return self.after if self.has_returned else self.before
+    def is_same_version(self) -> bool:
+        return self.before.postgres == self.after.postgres
+
+    def data(self, *, new: bool) -> str:
+        """The data of one side, for a message."""
+        if self.is_same_version:
+            return "the restored data" if new else "the data from before the dump"
+        return f"the data of PostgreSQL {(self.after if new else self.before).postgres}"
+
+    def folder(self, *, new: bool) -> str:
+        """Where a node sets the data of one side aside; see `templates/upgrade/data.sh`."""
+        return f"postgres-{(self.after if new else self.before).postgres}{'-restored' * (new and self.is_same_version)}"
+
+    def side(self, *, new: bool) -> dict[str, str]:
+        """The variables with which a step recognises the data of one side."""
+        return {"HAOP_IS_NOT" if new else "HAOP_IS": self.identifier} if self.is_same_version else {}
+
+    @property
+    def unused_data(self) -> str:
+        """Those that are set aside."""
+        return self.data(new=self.has_returned)
+
+    @property
+    def lost_at_finish(self) -> str:
+        return "with the writes that only they have" if self.has_returned else "and with them the way back"
 
     @property
     def summary(self) -> str:
+        if self.is_same_version:
+            return "the return from the dump" if self.phase is Phase.RETURNING else "the dump and restore"
         if self.phase is Phase.RETURNING:
             return f"the return from PostgreSQL {self.after.postgres} to {self.before.postgres}"
         return f"the upgrade from PostgreSQL {self.before.postgres} to {self.after.postgres}"
@@ -76,68 +100,46 @@ class Record:
         if self.phase is Phase.RETURNING:
             return "complete it: haop upgrade --back"
         onward = f"haop upgrade --to {self.after.postgres}{' --by-dump' if self.by_dump else ''}"
-        return f"complete it: {onward}; or return to {self.before.postgres}: haop upgrade --back"
+        onward += f" --ctype {quote(self.ctype)}" if self.ctype else ""
+        return f"complete it: {onward}; or return to the old data: haop upgrade --back"
+
+
+@dataclass(frozen=True, slots=True)
+class _Minor:
+    collations: tuple[tuple[str, int], ...]
 
 
 def read(project: Project) -> Record | None:
-    """The upgrade that is not finished; None if there is none.
-
-    Raises:
-        Refused: the record is damaged.
-    """
-    try:
-        values = json.loads(_file(project).read_text(encoding="utf-8"))
-        parsed = {"phase": Phase(values["phase"]), **{key: Programs(**values[key]) for key in ("before", "after")}}
-        return Record(**{**values, **parsed})
-    except FileNotFoundError:
-        return None
-    except (ValueError, TypeError, KeyError) as error:
-        hint = "if `haop status` shows a primary, delete the file; the folders postgres-VERSION of the nodes then stay"
-        raise Refused(f"{_file(project)} is damaged", hint=hint) from error
+    """The upgrade that is not finished; None if there is none. Raises the errors of `RecordFile.read`."""
+    return _file(project).read()
 
 
 def write(project: Project, record: Record, phase: Phase) -> Record:
     """Record the phase, durably."""
     record = replace(record, phase=phase)
-    state_file.replace(_file(project), json.dumps(asdict(record)))
+    _file(project).write(record)
     return record
 
 
 def clear(project: Project) -> None:
-    _file(project).unlink(missing_ok=True)
-
-
-def require_not_switching(project: Project) -> None:
-    """Refuse to start or promote nodes in the middle of an upgrade.
-
-    Raises:
-        Refused: names the commands that end it.
-    """
-    if (record := read(project)) and record.is_switching:
-        raise Refused(f"{record.summary} was interrupted", hint=record.remedy)
+    _file(project).write(None)
 
 
 def read_minor(project: Project) -> set[tuple[str, int]] | None:
     """The database and OID of each collation that an unfinished minor upgrade has left; None if there is no upgrade."""
-    try:
-        return {(name, oid) for name, oid in json.loads(_minor_file(project).read_text(encoding="utf-8"))}
-    except FileNotFoundError:
-        return None
-    except (ValueError, TypeError):
-        return set()  # the catalogs still name the collations whose version has changed
+    found = _minor_file(project).read()
+    return None if found is None else {*found.collations}
 
 
-def write_minor(project: Project, collations: set[tuple[str, int]]) -> None:
-    state_file.replace(_minor_file(project), json.dumps(sorted(collations)))
+def write_minor(project: Project, collations: set[tuple[str, int]] | None) -> None:
+    _minor_file(project).write(None if collations is None else _Minor(tuple(sorted(collations))))
 
 
-def clear_minor(project: Project) -> None:
-    _minor_file(project).unlink(missing_ok=True)
+def _minor_file(project: Project) -> RecordFile[_Minor]:
+    hint = f"delete it; the catalogs still name the collations whose version has changed; then {MINOR_REMEDY}"
+    return RecordFile(project.records / "upgrade-minor.json", _Minor, hint)
 
 
-def _minor_file(project: Project) -> Path:
-    return project.records / "upgrade-minor.json"
-
-
-def _file(project: Project) -> Path:
-    return project.records / "upgrade.json"
+def _file(project: Project) -> RecordFile[Record]:
+    hint = "if haop status shows a primary, delete the file; else see: haop explain record-damaged"
+    return RecordFile(project.records / "upgrade.json", Record, hint)

@@ -1,28 +1,33 @@
 """The plan of a major upgrade: the checks, and the whole conversion on a clone while the cluster serves."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from shlex import quote
 
+from haop.backup import folder
 from haop.cluster import Cluster, limits
 from haop.engines.base import Upgradable
-from haop.errors import NoPrimary, Refused
+from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
 from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
-from haop.operations import render
+from haop.operations import up
 from haop.project import guard_hold, intent
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
-from haop.upgrade import configuration, databases, jobs
-from haop.upgrade.conversion import Conversion
+from haop.system.waiting import wait_until
+from haop.upgrade import configuration, databases, jobs, stored_results
+from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Offer, Source
 from haop.upgrade.jobs import StepFailed
-from haop.upgrade.record import Programs
+from haop.upgrade.stored_results import Dependent
 
 # What a rehearsal lacks: the stop of the old primary and the start of the new one.
 _RESTART_SECONDS, _CONTAINER_RESTART_SECONDS, _PATRONI_RESTART_SECONDS = 1.0, 3.0, 8.0
 _WAL_BYTES = 2**26  # that each copy has at least
 _HEADROOM = 1.1
+_REJOIN_SECONDS = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +39,8 @@ class Plan:
     clone_seconds: float
     disk_bytes: int  # more than the cluster takes now, until `haop upgrade --finish`
     extensions: Sequence[str]  # that have another version afterwards, or after an update
+    computed: Sequence[str]  # what a dump computes again
+    stale: Sequence[str]  # the warnings about stored results that the operator must renew
     warnings: Sequence[str]
 
     @property
@@ -48,7 +55,7 @@ class Plan:
 
     def lines(self) -> Iterator[str]:
         conversion, spec = self.conversion, self.conversion.old.project.spec
-        method = "pg_dumpall" if conversion.by_dump else "pg_upgrade --link"
+        method = "pg_dumpall" if conversion.target.by_dump else "pg_upgrade --link"
         yield f"the rehearsal passed: PostgreSQL {spec.postgres} to {conversion.new.project.spec.postgres} by {method}"
         yield f"first a new clone ({size(conversion.source.bytes)}) takes {_about(self.clone_seconds)}"
         clients = f"; clients of the endpoint wait up to {WAIT_SECONDS} s" if spec.endpoint else ""
@@ -60,51 +67,117 @@ class Plan:
         yield f"it takes {size(self.disk_bytes)} of disk: the old data are kept until haop upgrade --finish"
         if self.extensions:
             yield f"extensions with a newer version: {', '.join(self.extensions)}"
+        if ctype := conversion.target.ctype:
+            yield f"LC_CTYPE becomes {ctype} in the databases {', '.join(conversion.source.ascii_ctype)}"
+        for index in conversion.indexes:
+            yield f"while writes are stopped, rebuild {index}: {index.why}"
+        for title in self.computed:
+            yield f"computed again, with the settings of the cluster and its database: {title}"
         yield from self.warnings
 
+    def document(self) -> dict[str, object]:
+        """For `--json`."""
+        return {
+            "to": self.conversion.new.project.spec.postgres,
+            "method": "dump" if self.conversion.target.by_dump else "link",
+            "clone_seconds": round(self.clone_seconds, 1),
+            "outage_seconds": round(self.outage_seconds, 1),
+            "unreplicated_seconds": round(self.unreplicated_seconds, 1),
+            "commits_wait": self.commits_wait,
+            "disk_bytes": self.disk_bytes,
+            "extensions": [*self.extensions],
+            "indexes": [{"database": each.database, "name": each.name} for each in self.conversion.indexes],
+            "computed": [*self.computed],
+            "warnings": [*self.warnings],
+        }
 
-def rehearse(old: Cluster, after: Programs, progress: Progress, *, by_dump: bool) -> Plan:
+
+def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
     """Convert a clone of the primary, and delete it. The guard stays active.
 
     Raises:
         Refused: the upgrade would fail; nothing was changed.
         NoPrimary: the cluster is not whole.
     """
+    after, by_dump = target.programs, target.by_dump
     new, node = configuration.cluster_with(old.project, after), whole_primary(old)
     with guard_hold.release(old.project, "upgrade"):
         if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
             old.engine.prepare_upgrade(progress)
         jobs.get_programs(new, progress)
-        render.check(new.project, new.stack())
+        folder.require_mounted(old)
+        up.require_startable(new)
         source = databases.examine(old)
-        _require_convertible(old, new, source)
-        conversion = Conversion(old=old, new=new, node=node, source=source, by_dump=by_dump)
+        _require_convertible(old, new, source, target)
+        dependents = _dependents(old, target, progress)
+        indexes = [each for each in dependents if each.kind == "index" and not by_dump]
+        conversion = Conversion(old=old, new=new, node=node, source=source, target=target, indexes=indexes)
         disk_bytes = _require_disk(conversion)
         try:
             with progress.step(f"examine PostgreSQL {after.postgres}"):
                 offer = conversion.prepare()
                 _require_same_contents(conversion, offer)
-            clone_seconds, convert_seconds = _timed(conversion, progress)
+            clone_seconds, convert_seconds, differing = _timed(conversion, progress)
         except StepFailed as error:
-            # A minor release may store something that only later minor releases of the next versions can restore.
-            fix = (
-                f"use the newest minor release of PostgreSQL {after.postgres}"
-                if "pg_restore: error" in error.message
-                else "correct that"
-            )
-            hint = f"{fix}, then repeat it" if by_dump else f"{fix}; or try: {_by_dump(after.postgres)}"
-            raise Refused(f"the rehearsal failed; the cluster is unchanged: {error.message}", hint=hint) from error
+            message = f"the rehearsal failed; the cluster is unchanged: {error.message}"
+            raise Refused(message, hint=_remedy(conversion, error)) from error
         finally:
             conversion.discard()
+        computed = stored_results.computed_again(old) if by_dump else []
     newer = ((name, version, offer.extensions[name]) for name, version in sorted(source.extensions))
+    recomputed = {"index", *(("generated column", "materialised view", "partition key of") if by_dump else ())}
+    stale = [
+        f"{each} keeps its old values, but {each.why}; afterwards: {each.remedy}"
+        for each in dependents
+        if each.kind not in recomputed
+    ]
+    stale += [f"the restored dump has other values in {title}" for title in sorted(differing)]
     return Plan(
         conversion=conversion,
         outage_seconds=convert_seconds + _restart_seconds(old),
         clone_seconds=clone_seconds,
         disk_bytes=disk_bytes,
         extensions=[f"{name} {version} to {there}" for name, version, there in newer if version != there],
-        warnings=[*_left_behind(conversion)],
+        computed=computed,
+        stale=stale,
+        warnings=[*stale, *_left_behind(conversion)],
     )
+
+
+def renewed(conversion: Conversion, progress: Progress) -> Conversion:
+    """The conversion for the cluster as it is now: the guard has been active since the rehearsal began.
+
+    Raises:
+        Refused: it is not whole.
+    """
+    old = conversion.old
+    with guard_hold.release(old.project, "upgrade"):
+        if guard_hold.will_act(old.project):
+            with suppress(DeadlineExceeded):
+                wait_until(lambda: _is_whole(old), deadline=_REJOIN_SECONDS, pause=0.2, waiting_for="the standbys")
+        found = [] if conversion.target.by_dump else _dependents(old, conversion.target, progress)
+    return replace(conversion, node=whole_primary(old), indexes=[each for each in found if each.kind == "index"])
+
+
+def _is_whole(cluster: Cluster) -> bool:
+    with suppress(HaopError):
+        return bool(whole_primary(cluster))
+    return False
+
+
+def _dependents(old: Cluster, target: Target, progress: Progress) -> list[Dependent]:
+    with progress.step("look for indexes and columns whose contents would be stale"):
+        return stored_results.dependents(old, target.programs.postgres, has_other_ctype=bool(target.ctype))
+
+
+def _remedy(conversion: Conversion, error: StepFailed) -> str:
+    version, primary = conversion.target.programs.postgres, conversion.old.engine.observe().primary
+    if not primary or primary.name != conversion.node:
+        return "the primary has changed meanwhile: repeat it once haop status is healthy"
+    # A minor release may store something that only later minor releases of the next versions can restore.
+    is_of_restore = "pg_restore: error" in error.message
+    fix = f"use the newest minor release of PostgreSQL {version}" if is_of_restore else "correct that"
+    return f"{fix}, then repeat it" if conversion.target.by_dump else f"{fix}; or try: {_by_dump(conversion)}"
 
 
 def whole_primary(cluster: Cluster) -> str:
@@ -126,8 +199,8 @@ def whole_primary(cluster: Cluster) -> str:
     return observed.primary.name
 
 
-def _timed(conversion: Conversion, progress: Progress) -> tuple[float, float]:
-    """The seconds of the clone, and those of its conversion."""
+def _timed(conversion: Conversion, progress: Progress) -> tuple[float, float, list[str]]:
+    """The seconds of the clone, those of its conversion, and what has other values after a dump."""
     begun = SYSTEM_CLOCK.monotonic()
     with progress.step("rehearse the upgrade on a clone") as say, conversion.clone(say, final=False) as clone:
         clone.until("cloned")
@@ -135,13 +208,14 @@ def _timed(conversion: Conversion, progress: Progress) -> tuple[float, float]:
         with conversion.convert(say, final=False) as convert:
             convert.until("waiting")
             begun = SYSTEM_CLOCK.monotonic()
-            convert.until("converted")
+            convert.until("restored" if conversion.target.by_dump else "converted")
             convert_seconds = SYSTEM_CLOCK.monotonic() - begun
-            convert.until()
-    return clone_seconds, convert_seconds
+            if conversion.target.by_dump:
+                clone.until()  # or its failure would be awaited for ever
+            return clone_seconds, convert_seconds, jobs.values(convert.until(), "differs")
 
 
-def _require_convertible(old: Cluster, new: Cluster, source: Source) -> None:
+def _require_convertible(old: Cluster, new: Cluster, source: Source, target: Target) -> None:
     if old.runtime.tls != new.runtime.tls:
         which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
         hint = "name a build like the old one: --bindir; or copy the data into a new cluster with pg_dump"
@@ -149,6 +223,15 @@ def _require_convertible(old: Cluster, new: Cluster, source: Source) -> None:
     if source.tablespaces:
         hint = "move its tables and indexes: ALTER TABLE ALL IN TABLESPACE ... SET TABLESPACE pg_default; then drop it"
         raise Refused(f"a clone on the same disk would overwrite the tablespace {source.tablespaces[0]}", hint=hint)
+    if source.invalid:
+        name, quoted = source.invalid[0], source.invalid[0].replace('"', '""')
+        hint = f'complete that, in haop psql --superuser: DROP DATABASE "{quoted}"'
+        raise Refused(f"the database {name} is invalid: its DROP DATABASE was interrupted", hint=hint)
+    if source.prepared:
+        hint = "in that database: COMMIT PREPARED or ROLLBACK PREPARED"
+        raise Refused(f"prepared transactions cannot be copied: {', '.join(source.prepared)}", hint=hint)
+    if target.ctype and not source.ascii_ctype:
+        raise Refused("--ctype: no database in UTF-8 has LC_CTYPE C", hint="omit --ctype")
     if source.closed:  # pg_dumpall would leave it out without a word
         hint = "drop it, or open it: ALTER DATABASE ... ALLOW_CONNECTIONS true"
         raise Refused(f"the database {source.closed[0]} allows no connections, so it cannot be copied", hint=hint)
@@ -160,7 +243,7 @@ def _require_disk(conversion: Conversion) -> int:
     copy = int(conversion.source.bytes * _HEADROOM) + _WAL_BYTES
     disks = {node.name: cluster.runtime.disk(node.name) for node in cluster.project.spec.nodes}
     for nodes, disk in limits.distinct_disks(cluster.project.spec, disks):
-        needed = copy * max(len(nodes), 2 if conversion.by_dump and conversion.node in nodes else 1)
+        needed = copy * max(len(nodes), 2 if conversion.target.by_dump and conversion.node in nodes else 1)
         if disk.size_bytes and disk.free_bytes < needed:
             raise Refused(
                 f"the upgrade needs {size(needed)} on the disk of {', '.join(nodes)}; {size(disk.free_bytes)} are free",
@@ -173,21 +256,15 @@ def _require_disk(conversion: Conversion) -> int:
 def _require_same_contents(conversion: Conversion, offer: Offer) -> None:
     """Refuse programs that lack an extension or a collation, or for which the indexes are sorted wrongly."""
     version = conversion.new.project.spec.postgres
-    if missing := sorted({name for name, _ in conversion.source.extensions} - {*offer.extensions}):
+    if missing := offer.missing(conversion.source):
         option = "name an image that has it: --image" if conversion.old.deployment.in_containers else "install it"
+        raise Refused(f"PostgreSQL {version} lacks {missing}", hint=f"{option}; or drop it")
+    for collation, there in () if conversion.target.by_dump else offer.changed_collations:
         raise Refused(
-            f"PostgreSQL {version} lacks the extension {', '.join(missing)}", hint=f"{option}; or DROP EXTENSION"
+            f"the collation {collation.locale} of the database {collation.database} changes its version from "
+            f"{collation.actual or 'none'} to {there or 'none'}: indexes on text would be wrong",
+            hint=f"choose programs on the same system as the old ones; or: {_by_dump(conversion)}",
         )
-    for collation, there in offer.changed_collations:
-        subject = f"the collation {collation.locale} of the database {collation.database}"
-        if there == "missing":
-            raise Refused(f"PostgreSQL {version} lacks {subject}", hint="choose programs on a system that has it")
-        if not conversion.by_dump:
-            raise Refused(
-                f"{subject} changes its version from {collation.actual or 'none'} to {there or 'none'}: "
-                "indexes on text would be wrong",
-                hint=f"choose programs on the same system as the old ones; or: {_by_dump(version)}",
-            )
 
 
 def _left_behind(conversion: Conversion) -> Iterator[str]:
@@ -199,7 +276,7 @@ def _left_behind(conversion: Conversion) -> Iterator[str]:
         # Patroni starts each server in recovery, which resets them.
         names = ", ".join(conversion.source.unlogged)
         yield f"as at every start under Patroni, unlogged tables are emptied and their sequences begin again: {names}"
-    if conversion.by_dump or not VERSIONS[spec.postgres].keeps_subscriptions:
+    if conversion.target.by_dump or not VERSIONS[spec.postgres].keeps_subscriptions:
         for name in conversion.source.subscriptions:
             yield f"the subscription {name} is disabled afterwards, and has lost its position and its tables' state"
 
@@ -214,5 +291,10 @@ def _about(seconds: float) -> str:
     return f"about {elapsed_seconds(max(1, round(seconds)))}"
 
 
-def _by_dump(version: int) -> str:
-    return f"haop upgrade --to {version} --by-dump"
+def _by_dump(conversion: Conversion) -> str:
+    after = conversion.target.programs
+    programs = f"--image {quote(after.image)}" if after.image else ""
+    programs += (
+        f"--bindir {quote(after.bindir)}" if after.bindir and not conversion.old.deployment.in_containers else ""
+    )
+    return f"haop upgrade --to {after.postgres} --by-dump {programs}".strip()

@@ -30,43 +30,27 @@ serve() {
 
 from_old() {  # program and arguments
     PGHOST=127.0.0.1 PGPORT=$HAOP_PORT PGUSER=$HAOP_LOGIN \
-        PGOPTIONS='-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c idle_in_transaction_session_timeout=0' "$@"
-}
-
-in_new() { PGHOST=$private PGUSER=$HAOP_SUPERUSER "$@"; }
-
-dump() {
-    exec 7>"$work/dump"
-    if from_old pg_dumpall --quote-all-identifiers -w >&7 2>"$work/dump.errors"; then : >"$work/dumped"; fi
-    exec 7>&-
+        PGOPTIONS='-c search_path=pg_catalog -c role=none -c standard_conforming_strings=on -c statement_timeout=0 -c idle_in_transaction_session_timeout=0' "$@"
 }
 
 load() {  # options of initdb
-    prepare dump "$@"
+    create_cluster "$@"
     mkfifo "$work/dump"
     dump &
-    by_dump
+    restore_dump
 }
 
 # The restore stops at its first error. This finds the others, except for those that depend on rows.
 list_errors() {  # options of initdb
     if [ -e "$new/postmaster.pid" ]; then served=$new; stop_server; fi
     rm -rf "$new"
-    prepare dump "$@"
+    create_cluster "$@"
     start_server "$new" "PostgreSQL $major does not start"
-    from_old pg_dumpall --quote-all-identifiers -w --schema-only 2>/dev/null | without_superuser |
-        sql -v ON_ERROR_STOP=0 -v VERBOSITY=terse 2>&1 >/dev/null | sed -n 's/ at character [0-9]*$//; s/.*ERROR:  */detail /p'
-}
-
-contents() {  # from_old or in_new
-    "$1" psql -XAtqw -d postgres -c 'SELECT datname FROM pg_database WHERE datallowconn' >"$private/names" || return
-    while IFS= read -r name; do
-        printf '%s\n' "$HAOP_CONTENTS" | PGDATABASE=$name "$1" psql -XAtqw -v ON_ERROR_STOP=1 || return
-    done <"$private/names"
+    from_old pg_dumpall --quote-all-identifiers -w --schema-only 2>/dev/null | without_superuser | sql -v ON_ERROR_STOP=0 >/dev/null 2>&1
+    server_errors | sed 's/^/detail /'
 }
 
 fill() {  # options of initdb
-    export PGOPTIONS="$HAOP_OPTIONS"
     unset PGHOST PGPORT
     set +e
     (set -e; load "$@") >"$private/result"
@@ -74,23 +58,21 @@ fill() {  # options of initdb
     set -e
     if [ "$loaded" -ne 0 ]; then
         if [ "$action" = rehearse ] && grep -q '^problem the dump' "$private/result"; then
-            (list_errors "$@") | grep '^detail ' | awk '!seen[$0]++' | head -n 20 >"$private/errors" || true
+            (list_errors "$@") | grep '^detail ' >"$private/all" || true
         fi
-        if [ -s "$private/errors" ]; then grep '^problem ' "$private/result"; cat "$private/errors"; else cat "$private/result"; fi
+        if [ -s "$private/all" ]; then grep '^problem ' "$private/result"; cat "$private/all"; else cat "$private/result"; fi
         exit 1
     fi
+    served=$new
     sed -n 's/^pg_dump\(all\)\{0,1\}: warning: /warning /p' "$work/dump.errors"
-    start_server "$new" "PostgreSQL $major does not start"
     progress 'count the rows'
-    for side in from_old in_new; do
-        contents "$side" >"$private/$side" 2>"$private/why" || fail 'the rows cannot be counted' "$private/why"
-        sort -o "$private/$side" "$private/$side"
-    done
+    list_contents from_old
+    list_contents in_new
     progress 'make rough statistics'
-    PGOPTIONS="$PGOPTIONS -c default_statistics_target=1" in_new vacuumdb --all --analyze-only -q >/dev/null 2>&1 || true
+    more_options='-c default_statistics_target=1' in_new vacuumdb --all --analyze-only -q >/dev/null 2>&1 || true
 }
 
-rehearse() {
+rehearse() {  # clients still write to the old server, so the counts may differ
     fill "$@"
     stop_server
     flush "$new"
@@ -99,12 +81,11 @@ rehearse() {
 restore() {
     rm -rf "$PGDATA"  # of an interrupted adoption; no node has started on it
     fill "$@"
-    comm -23 "$private/from_old" "$private/in_new" >"$private/why"
-    if [ -s "$private/why" ]; then fail 'the restored databases do not have what the old ones have' "$private/why"; fi
+    compare_contents
     printf '%s\n' "$HAOP_SETUP" | sql -v SHOW_CONTEXT=never >/dev/null 2>"$private/why" ||
         fail "haop's roles cannot be created" "$private/why"
-    stop_server
-    rm -f "$new/temporary_hba.conf" "$new/pg_stat/pgstat.stat"  # `haop adopt --undo` counts the rows written since
+    end_restore
+    rm -f "$new/temporary_hba.conf"
     : >"$new/postgresql.auto.conf"
     mkdir -p "${PGDATA%/*}"
     own "$HAOP_VOLUME" "${PGDATA%/*}"
@@ -115,30 +96,13 @@ restore() {
 
 # --- The command.
 
-clean_up() {
-    status=$?
-    trap '' INT TERM PIPE
-    for data in "$old" "$new"; do
-        if [ -e "$data/postmaster.pid" ] && [ "$action" != copy ]; then
-            kill -QUIT "$(head -n 1 "$data/postmaster.pid")" 2>/dev/null || true
-        fi
-    done
-    rm -rf "$work" 2>/dev/null || true
-    exit "$status"
-}
-
 action=$1
 shift
 rm -rf "$work"
 mkdir -p "$work"
-own "$private" "$work"
+own "$work"
 chmod a+x "$HAOP_VOLUME"
-cd "$private"
-exec 6<&0
-{ cat <&6; kill 0; } >/dev/null 2>&1 &  # the input closes when the caller exits
-while sleep 3 >/dev/null 2>&1; do echo .; done &  # or Docker's client would time out
-trap 'exit 143' INT TERM PIPE
-trap clean_up EXIT
+begin_job delete
 case $action in
     copy | serve | checksum | rehearse | restore) "$action" "$@" ;;
     *) fail "unknown command: $action" ;;

@@ -20,7 +20,7 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 #
 #   primary NOTE            the data directory stays, as that of a stopped primary, with that note in its history file.
 #                           Prints the output of `list_problems`
-#   separate NOTE           the same, with its subscriptions disabled: they would take the changes away from the original
+#   separate NOTE           the same; its subscriptions lose their slots, whose changes belong to the original
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
 #   audit DATABASE QUERY    checks all indexes, prints the rows, and deletes the data directory
@@ -233,11 +233,7 @@ finish() {  # the note for the history file
             name=$(printf '%08X.history' "$other")
             if [ ! -f "$folder/pg_wal/$name" ]; then (fetch "$name" "$folder/pg_wal/$name"); fi
         done
-        file=$(find "$folder/pg_wal" -name '????????.history' | sort | tail -n 1)
-        # The note replaces PostgreSQL's reason for the new timeline.
-        awk -F '\t' -v note="haop restore at=$(now) $1" '
-            NF { if (last) print last; last = $0; entry = $1 "\t" $2 } END { print entry "\t" note }' "$file" >"$private/history"
-        cat "$private/history" >"$file"
+        note_restore "$folder" "$(now)" "$1"
     fi
     # Flushing the file system does not report write errors, but makes initdb's fsyncs quick.
     flush "$folder"
@@ -275,23 +271,17 @@ psql_in_copy() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$
 
 as_owner() { psql_in_copy -U "$owner" "$@"; }
 
-# The backup may have an older superuser password. haop logs in with the current one, and then sets the other roles' passwords.
 primary() {
     list_problems
-    psql_in_copy -d postgres -v admin="${HAOP_ADMIN:-postgres}" >/dev/null <<'SQL'
-SET log_min_error_statement = panic; SET log_statement = none; SET log_min_duration_statement = -1;
-SET default_transaction_read_only = off;
-\set password `cat "$HAOP_PASSWORD_FILE"`
-SELECT format('CREATE ROLE %I LOGIN SUPERUSER', :'admin') WHERE to_regrole(:'admin') IS NULL \gexec
-ALTER ROLE :"admin" PASSWORD :'password';
-SELECT 'ALTER ROLE haop_admin NOLOGIN PASSWORD NULL' WHERE :'admin' = 'postgres' AND to_regrole('haop_admin') IS NOT NULL \gexec
-SQL
+    cat "$HAOP_PASSWORD_FILE" >"$private/password"
+    psql_in_copy -d postgres -c 'SET log_statement = none; SET log_error_verbosity = terse; SET default_transaction_read_only = off' \
+        -c "$(older_data_sql "${HAOP_ADMIN:-postgres}" "$private/password")" >/dev/null
 }
 
 separate() {
     primary
     psql_in_copy -d postgres -c 'SET default_transaction_read_only = off' \
-        -c "WITH changed AS (UPDATE pg_subscription SET subenabled = false, subslotname = NULL RETURNING subname)
+        -c "WITH changed AS (UPDATE pg_subscription SET subslotname = NULL RETURNING subname)
             SELECT 'disabled x' || encode(textsend(subname::text), 'hex') FROM changed"
 }
 

@@ -29,7 +29,5 @@ if [ "$image" ] && [ "$(id -u)" = 0 ]; then
             chown -h postgres:postgres /etc/haop/.archived
         fi
     fi
-    if command -v gosu >/dev/null; then exec gosu postgres sh "$0" "$@"; fi
-    if command -v su-exec >/dev/null; then exec su-exec postgres sh "$0" "$@"; fi  # older Alpine images
-    HOME=/ exec setpriv --reuid=postgres --regid=postgres --init-groups sh "$0" "$@"
+    become postgres sh "$0" "$@"
 fi

@@ -38,7 +38,5 @@ if [ "$(id -u)" = 0 ]; then
     link_clients
     if [ -e /haop-admit ]; then install -m 0644 /haop-admit "$HAOP_SECRETS/admit"; rm /haop-admit; fi
     while sleep 2; do copy_secrets || true; done &
-    if command -v gosu >/dev/null; then exec gosu 65534:65534 sh "$0"; fi
-    if command -v su-exec >/dev/null; then exec su-exec 65534:65534 sh "$0"; fi
-    exec setpriv --reuid=65534 --regid=65534 --clear-groups sh "$0"
+    become 65534:65534 sh "$0"
 fi

@@ -38,9 +38,7 @@ if [ "$(id -u)" = 0 ]; then
     chown postgres:postgres "$HAOP_SECRETS/output"
     chown postgres:postgres "$HAOP_CLUSTER"  # not recursive: other nodes may be writing to it
     find "$place" ! -user postgres -exec chown -h postgres:postgres {} +
-    if command -v gosu >/dev/null; then exec gosu postgres sh "$0"; fi
-    if command -v su-exec >/dev/null; then exec su-exec postgres sh "$0"; fi  # older Alpine images
-    HOME=/ exec setpriv --reuid=postgres --regid=postgres --init-groups sh "$0"
+    become postgres sh "$0"
 fi
 
 # PostgreSQL ignores a lock file with its own process ID, which is 1 in every container. So only this lock stops a

@@ -85,13 +85,13 @@ keep_settings() {  # those of ALTER SYSTEM, of the image and of init scripts
     done
 }
 
-# With the old pg_dumpall: a minor release may store something that an earlier release of a later version does not know.
-dump() {
-    exec 7>"$work/dump"
-    if as_postgres "${bin}pg_dumpall" --quote-all-identifiers -w -h "$private" -U "$HAOP_SUPERUSER" >&7 2>"$work/dump.errors"; then
-        : >"$work/dumped"
-    fi
-    exec 7>&-
+# The dump is that of the old pg_dumpall: a minor release may store something that an earlier release of a later version does not know.
+from_old() { client "$@"; }
+
+# The clone is deleted afterwards, so its catalog may lie: the dump then creates the databases with that locale.
+change_ctype() {
+    echo "UPDATE pg_database SET datctype = :'ctype' WHERE datctype IN ('C', 'POSIX') AND pg_encoding_to_char(encoding) = 'UTF8'" |
+        sql -v ctype="$HAOP_CTYPE" 2>"$private/why" || fail 'the locale cannot be changed' "$private/why"
 }
 
 clone() {  # method, whether it is final
@@ -101,7 +101,7 @@ clone() {  # method, whether it is final
     progress 'end the recovery of the clone'
     as_postgres "${bin}postgres" --single -D "$old" postgres </dev/null >"$private/why" 2>&1 ||
         fail 'the clone cannot be recovered' "$private/why"
-    if [ "$(ls "$old/pg_twophase")" ]; then fail 'there are prepared transactions: commit them, or roll them back'; fi
+    if [ "$(ls "$old/pg_twophase")" ]; then fail 'there are prepared transactions; see pg_prepared_xacts'; fi
     keep_settings
     if [ "${2:-}" ]; then
         copy_unlogged
@@ -111,8 +111,16 @@ clone() {  # method, whether it is final
         set_aside
         require_same_end "$aside/data"
     fi
-    if [ "$1" = dump ]; then start_server "$old" 'the clone does not start'; mkfifo "$work/dump"; fi
+    if [ "$1" = dump ]; then
+        start_server "$old" 'the clone does not start'
+        if [ "$HAOP_CTYPE" ]; then change_ctype; fi
+        mkfifo "$work/dump"
+    fi
     : >"$work/cloned"
     echo cloned
-    if [ "$1" = dump ]; then dump; fi
+    if [ "$1" = dump ]; then
+        dump
+        if [ "${2:-}" ]; then list_contents from_old; else list_contents from_old digests; fi
+        stop_server
+    fi
 }

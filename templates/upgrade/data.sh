@@ -1,9 +1,17 @@
 # --- The data of the version that does not run: in postgres-VERSION, sealed so that PostgreSQL refuses to start on them.
 
-aside=$HAOP_VOLUME/postgres-$major
+# After a dump into the same version, the system identifier of the old data tells the two apart.
+aside=$HAOP_VOLUME/postgres-$major${HAOP_IS_NOT:+-restored}
+
+is_of_this_side() {  # data directory
+    if [ "$(cat "$1/PG_VERSION" 2>/dev/null)" != "$major" ]; then return 1; fi
+    if [ -z "${HAOP_IS:-}${HAOP_IS_NOT:-}" ]; then return; fi
+    found=$(control_value "$1" 'Database system identifier')
+    [ "$found" ] && [ "$found" = "${HAOP_IS:-$found}" ] && [ "$found" != "${HAOP_IS_NOT:-}" ]
+}
 
 set_aside() {
-    if [ "$(cat "$PGDATA/PG_VERSION" 2>/dev/null)" != "$major" ]; then return; fi
+    if ! is_of_this_side "$PGDATA"; then return; fi
     if [ -e "$aside/data" ]; then fail "$aside has data already"; fi
     if [ "$in_container" ] && command -v flock >/dev/null && [ -e "$PGDATA.lock" ]; then
         flock -n "$PGDATA.lock" true || fail "a server runs on $PGDATA"
@@ -17,7 +25,7 @@ set_aside() {
 }
 
 find_data() {
-    if ! grep -qsx "$major" "$aside/data/PG_VERSION" "$PGDATA/PG_VERSION"; then echo missing; fi
+    if ! is_of_this_side "$aside/data" && ! is_of_this_side "$PGDATA"; then echo missing; fi
 }
 
 put_back() {
@@ -30,6 +38,20 @@ put_back() {
     record_identity "$aside/data"
     make_node_data "$aside/data"
     rm -rf "$aside"
+}
+
+# The standbys replay this, so it must not change the limits of which the control file has a copy.
+readmit() {  # haop's superuser
+    case $(control_value "$PGDATA" 'Database cluster state') in *' archive '* | *' in recovery') return ;; esac  # it has run since
+    rm -f "$PGDATA/standby.signal"
+    cat "$HAOP_SECRETS/superuser_password" >"$private/password"
+    "${bin}pg_controldata" -D "$PGDATA" | awk -F ': *' '
+        sub(/ setting$/, "", $1) { sub(/xacts$/, "transactions", $1); sub(/xact$/, "transaction", $1); print $1 " = " $2 }' >"$private/conf"
+    "${bin}postgres" --describe-config | awk '$1 ~ /^max_(replication_slots|active_replication_origins)$/ { print $1 " = 1000" }' >>"$private/conf"
+    own "$private/password" "$private/conf"
+    runner=as_postgres
+    prepare_older_data "$PGDATA" "$1" "$private/password" -c "config_file=$private/conf" 2>"$private/why" ||
+        fail 'the old data cannot be opened' "$private/why"
 }
 
 record_identity() {  # data directory: nodes refuse data with another system identifier
@@ -49,4 +71,4 @@ make_node_data() {  # data directory
     flush "$PGDATA"
 }
 
-discard() { rm -rf "$work" ${1:+"$HAOP_VOLUME/postgres-$1"}; }  # version
+discard() { rm -rf "$work" ${1:+"$HAOP_VOLUME/$1"}; }  # a folder of data that were set aside

@@ -13,12 +13,15 @@ import pytest
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.errors import HaopError
+from haop.operations.down import down
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take_backup, write
+from tests.backup.support import rows as rows_of
 from tests.conftest import SEED
 from tests.failure_points import VERIFIED, Timer, interrupt, when_unlocked
 from tests.findings import assert_outcome, backup_disk
+from tests.hints import follow_hints
 
 
 @pytest.fixture(scope="module")
@@ -103,6 +106,16 @@ def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(
     assert not support.streaming(shared).data.has_file(primary, PurePosixPath("of-the-old-data"))
 
 
+def test_hints_create_no_empty_cluster_after_a_killed_up_from_backup(shared):
+    where = ("-C", str(shared.project.root))
+    await_archived(shared)
+    before = rows_of(shared)
+    down(shared, support.Quiet(), volumes=True, report=lambda _: None)
+    interrupt((*where, "up", "--from-backup", "--yes"), "after haop.project.replacement.begin")
+    assert follow_hints(shared.project.root)[-1] == "up --from-backup"
+    assert rows_of(shared) == before
+
+
 @pytest.mark.soak_only
 @pytest.mark.every_engine
 @pytest.mark.repeated(20)
@@ -122,6 +135,7 @@ def interrupt_and_recover(cluster, haop, command, at, **how):
     await_archived(cluster)
     before, where = rows(), ("-C", str(cluster.project.root))
     interrupt((*where, *command, "--yes"), at, **how)
+    follow_hints(cluster.project.root)
     assert_outcome(when_unlocked(haop, *where, "up", "--yes"), cluster, backup_disk(cluster))
     assert rows() == before
     wait_until(lambda: not restore_leftovers(cluster), deadline=30, pause=0.5, waiting_for="the copy to be gone")

@@ -32,6 +32,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import SEED, only_local
 from tests.failure_points import Timer, interrupt
+from tests.hints import follow_hints
 from tests.support import Quiet
 
 CONTENT = "SELECT count(*), md5(string_agg(orders::text, ',' ORDER BY id)) FROM orders"
@@ -149,7 +150,7 @@ def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
     content = shop.order()
     interrupt(shop.command("run", fault), at)
     assert intent.read(shop.cluster.project).is_drill
-    shop.heal()
+    follow_hints(shop.cluster.project.root)
     shop.assert_healed(content)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.backup import upgrade
+from haop.backup import ending
 from haop.backup.choice import Target
 from haop.cluster import Cluster
 from haop.operations import up
@@ -99,9 +99,9 @@ def test_the_history_of_another_system_identifier_is_set_aside(haop: Haop, shop:
     where = ("-C", str(shop.project.root))
     shop.runtime.stop("backup")
     (repository(shop) / "system_identifier").write_text("7001\n")
-    upgrade.switch_history(shop, support.Quiet())
+    ending.resume_archive(shop, support.Quiet(), is_other_cluster=True)
     up.up(shop, support.Quiet())
-    upgrade.take_first_backup(shop, support.Quiet())
+    ending.take_first_backup(shop, support.Quiet())
     assert_outcome(haop(*where, "status"), shop, backup_disk(shop))
     found = json.loads(haop(*where, "backup", "list", "--json").out)
     assert (len(found["backups"]), [each["line"] for each in found["former"]]) == (1, ["7001"])

@@ -7,6 +7,7 @@ import pytest
 from tests import support
 from tests.conftest import SEED, require_compose
 from tests.failure_points import START, VERIFIED, Timer, interrupt, when_unlocked
+from tests.hints import follow_hints
 from tests.hosts.support import Writer, move_target
 
 _FOLLOWS, _CAUGHT_UP = "after .*follow", "after checkpoint; the new cluster catches up"
@@ -68,10 +69,9 @@ def kill_and_complete(haop, folder, at, back, sooner=None):
                 assert haop(*move).code == 0
                 move, last = (*where, "move", "--yes", "--back"), old
             interrupt(move, at, sooner=sooner)
-            done = when_unlocked(haop, *move)
-            if sooner and back and "has not moved" in done.err:  # only the final `up` was left
-                done = when_unlocked(haop, *where, "up", "--yes")
-            assert done.code == 0, done.out + done.err
+            follow_hints(old.project.root)
+            if not last.engine.observe().primary:  # nothing had changed for clients, so there was no hint
+                assert (done := when_unlocked(haop, *move)).code == 0, done.out + done.err
             writer.await_more()
         rows = support.sql(last, support.primary_of(last), "SELECT n FROM moved", database=old.project.spec.database)
         assert not {*writer.acknowledged} - {n for (n,) in rows}

@@ -11,6 +11,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.engines.streaming.guard_actions import start_rejoin
+from haop.engines.streaming.rejoin import Rebuild
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.model.service import State
@@ -247,6 +248,16 @@ def test_killed_rebuild_is_completed_by_up(shop: Cluster) -> None:
     assert support.streaming(shop).last_decision(standby).startswith("rebuild: ")
     assert support.sql(shop, standby, "SELECT count(*) FROM kept") == [(20000,)]
     support.sql(shop, primary, "DROP TABLE kept")
+
+
+def test_clone_that_ends_while_a_command_takes_it_over_is_not_awaited_again(shop: Cluster, monkeypatch) -> None:
+    """The guard has begun it. The command sees the marker, which is gone a moment later."""
+    engine, standby = support.streaming(shop), support.standby_of(shop)
+    answers, rebuilding = [True], engine.data.rebuilding
+    monkeypatch.setattr(engine.data, "rebuilding", lambda name: answers.pop() if answers else rebuilding(name))
+    monkeypatch.setattr("haop.engines.streaming.rejoin.REJOIN_SECONDS", 5)
+    Rebuild(engine, standby).run(lambda *_: None)
+    assert (answers, shop.runtime.state(standby).fenced) == ([], False)
 
 
 RENAMES = {

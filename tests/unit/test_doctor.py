@@ -396,6 +396,13 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("database-missing", server("db1", databases={}), E, None, "no database shop"),
     ("database-missing", server("db1", databases={"shop": "me"}), W, None, "belongs to me"),
     ("ctype-ascii", server("db1", ascii_ctype=("postgres", "shop")), Severity.INFO, None, "shop has LC_CTYPE C"),
+    (
+        "search-stale",
+        lambda facts: replace(facts, stale={"the index words": "REINDEX INDEX words"}),
+        E,
+        None,
+        "the index words",
+    ),
     ("collation-changed", server("db2", collations=("database shop (1, now 2)",)), E, "db2", "(1, now 2)"),
     (
         "slot-unknown",
@@ -502,7 +509,8 @@ def test_every_check_has_a_case_and_an_explanation() -> None:
 
 def test_every_finding_of_status_has_its_check() -> None:
     status = (
-        "operations/status.py",
+        "project/unfinished.py",
+        "upgrade/unfinished.py",
         "adoption/findings.py",
         "model/finding.py",
         "project/losses.py",
@@ -514,9 +522,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "logical/findings.py",
         "engines/patroni/lag.py",
     )
-    status += tuple(
-        f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler", "upgrade")
-    )
+    status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler"))
     raised = finding_codes("engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)
     assert len(raised) > 20
     assert raised - {"restart-needed", "pooler-prepared-statements", "disk-short", "certificate-ends"} == {

@@ -1,16 +1,19 @@
 """A failure and a SIGKILL in each step of an upgrade end in the old or the new version, whole."""
 
+import re
 import signal
 
 import pytest
 
 from haop.upgrade import record
+from tests.hints import follow_hints
 from tests.upgrade.support import assert_contents, fill, haop, old_cluster, to, upgrade, writing
 
 pytestmark = pytest.mark.matrix_only
 OLD = {"local": 16, "compose": 15}
 BEFORE_START = ("rehearse", "clone db1;", "checkpoint", "stop db1", "stop the standbys", "convert")
 AFTER_START = ("start db1 with PostgreSQL 17", "make rough", "clone db2", "make statistics")
+SURVIVED = ("make rough", "make statistics")  # their failure stops nothing
 
 
 @pytest.fixture(scope="module")
@@ -43,15 +46,20 @@ def test_failure_before_the_start_returns_to_the_old_version(shop, runtime, step
 
 @pytest.mark.parametrize(
     ("how", "step"),
-    [*(("kill", step) for step in (*BEFORE_START, *AFTER_START)), *(("fail", step) for step in AFTER_START)],
+    [
+        *(("kill", step) for step in (*BEFORE_START, *AFTER_START)),
+        *(("fail", step) for step in AFTER_START if step not in SURVIVED),
+    ],
 )
 @pytest.mark.differs("compose", cases="kill-(convert|start)")  # a job's container outlives haop
 @pytest.mark.sampled(cases="kill-(stop db1|convert|start)|fail-start")
-def test_same_command_completes_an_interrupted_upgrade(shop, runtime, how, step):
+def test_hints_complete_an_interrupted_upgrade(shop, runtime, how, step):
     with writing(shop) as ledger:
         code = -signal.SIGKILL if how == "kill" else 1
         haop(shop, "upgrade", *to(runtime, 17), "--yes", code=code, interrupt=(how, step))
-        upgrade(shop, *to(runtime, 17))
+        if step in {"rehearse", "clone db1;"}:  # nothing has changed, so there is no hint
+            upgrade(shop, *to(runtime, 17))
+        assert len(follow_hints(shop.project.root)) <= 1
         ledger.await_write()
     ledger.assert_whole(shop)
     assert_contents(shop, 17)
@@ -64,9 +72,18 @@ def test_other_commands_name_the_way_out_and_a_killed_return_is_completed(shop, 
         haop(shop, "upgrade", *to(runtime, 17), "--yes", code=-signal.SIGKILL, interrupt=("kill", "convert"))
         for command, code in ((("status",), 4), (("up",), 2), (("failover", "--yes"), 2)):
             done = haop(shop, *command, code=code)
-            assert "haop upgrade --back" in " ".join((done.stdout + done.stderr).split())
+            said = " ".join((done.stdout + done.stderr).split())
+            assert ("haop upgrade --back" in said, bool(re.search(r"haop (up|failover)\b", said))) == (True, False)
         haop(shop, "upgrade", "--back", code=-signal.SIGKILL, interrupt=("kill", "put the data"))
-        haop(shop, "upgrade", "--back")  # it loses nothing, so it asks nothing
+        assert follow_hints(shop.project.root) == ["upgrade --back"]  # it loses nothing, so it asks nothing
         ledger.await_write()
     ledger.assert_whole(shop)
     assert_contents(shop, OLD[runtime])
+
+
+@pytest.mark.parametrize("step", SURVIVED)
+def test_failed_statistics_stop_nothing(shop, runtime, step):
+    said = haop(shop, "upgrade", *to(runtime, 17), "--yes", interrupt=("fail", step)).stdout
+    assert ("statistics" in said) == (step == "make statistics")
+    assert_contents(shop, 17)
+    assert "statistics" not in haop(shop, "up").stdout

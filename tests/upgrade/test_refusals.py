@@ -8,6 +8,7 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.upgrade import rehearsal
+from haop.upgrade.conversion import Target
 from haop.upgrade.record import Programs
 from tests import support
 from tests.conftest import only_compose
@@ -57,7 +58,7 @@ def test_too_little_disk(shop, monkeypatch):
     disk = ComposeRuntime.disk
     monkeypatch.setattr(ComposeRuntime, "disk", lambda self, name: replace(disk(self, name), free_bytes=10**8))
     with pytest.raises(Refused, match=r"needs .* on the disk of db1, db2"):
-        rehearsal.rehearse(shop, Programs(18), support.Quiet(), by_dump=False)
+        rehearsal.rehearse(shop, Target(Programs(18)), support.Quiet())
 
 
 def test_collation_of_another_c_library(shop):

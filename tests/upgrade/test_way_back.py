@@ -4,6 +4,7 @@ import pytest
 
 from haop.errors import HaopError
 from haop.upgrade import major, record, rehearsal
+from haop.upgrade.conversion import Target
 from tests import support
 from tests.conftest import only_local
 from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, programs, sql, to, upgrade
@@ -64,7 +65,7 @@ def test_failed_upgrade_keeps_wal_that_was_not_collected(shop, runtime):
 
 def test_primary_that_dies_in_its_shutdown_is_started_again(shop, runtime, monkeypatch):
     old = current(shop)
-    plan = rehearsal.rehearse(old, programs(runtime, 17), support.Quiet(), by_dump=False)
+    plan = rehearsal.rehearse(old, Target(programs(runtime, 17)), support.Quiet())
     monkeypatch.setattr(old.engine, "stop", old.runtime.kill)
     with pytest.raises(HaopError, match="the primary has not shut down cleanly"):
         major.upgrade(plan.conversion, support.Quiet(), update_extensions=False)

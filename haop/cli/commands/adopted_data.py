@@ -13,11 +13,10 @@ if TYPE_CHECKING:
 
 
 def run(ctx: typer.Context, action: str, named: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
-    from haop.adoption.record import Record, require_not_interrupted
+    from haop.adoption.record import Record
     from haop.cli.output.console import print_json
 
     cluster = open_cluster(ctx, changing=f"adopt {action}")
-    require_not_interrupted(cluster.project.root)
     if named and (state := Record.read(cluster.project.root)):
         state.require_named(named)
     replace = {"--afresh": _afresh, "--use-files": _use_files, "--discard-files": _discard_files}[action]

@@ -138,10 +138,10 @@ def doctor(
     from haop.cli.output import doctor as doctor_report
     from haop.cli.output.console import OUT, print_json
     from haop.doctor.examination import examine
-    from haop.project import locks, moved
+    from haop.project import locks, unfinished
 
     project = load_project(ctx)
-    moved.require_not_moved(project, "doctor")
+    unfinished.require_allowed(project, "doctor")
     if fix:  # before the examination: another haop command could be changing what is examined
         ctx.with_resource(locks.held(project, "doctor --fix"))
     examination = examine(project)

@@ -90,15 +90,15 @@ def report(
     from haop.cluster import Cluster
     from haop.doctor.examination import examine
     from haop.operations.status import observe
-    from haop.project import moved
+    from haop.project import unfinished
     from haop.report import archive, parts
 
     def status(loaded: project.Project) -> dict[str, Any]:
-        moved.require_not_moved(loaded, "status")
+        unfinished.require_allowed(loaded, "report")
         return status_document(loaded.spec, observe(Cluster.of(loaded, exposed=True)))
 
     def doctor(loaded: project.Project) -> dict[str, Any]:
-        moved.require_not_moved(loaded, "doctor")
+        unfinished.require_allowed(loaded, "report")
         found = document(examine(loaded), ())
         # `why` is the same in every cluster, and its quotations would be hidden.
         return {**found, "checks": [{k: v for k, v in check.items() if k != "why"} for check in found["checks"]]}

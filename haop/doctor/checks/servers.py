@@ -146,6 +146,19 @@ def collation_changed(facts: Facts) -> Results:
 
 
 @_check(
+    "search-stale",
+    "text search finds the rows that were indexed",
+    why="PostgreSQL 18 and 19 fold and stem words differently, and pg_upgrade keeps what an older version has stored.",
+)
+def search_stale(facts: Facts) -> Results:
+    """Indexes and columns that miss rows of a sample."""
+    yield from facts.primary_gaps()
+    for name, remedy in facts.stale.items():
+        message = f"searches miss rows: {name} has other words than this version computes"
+        yield remedy if isinstance(remedy, Gap) else error(message, hint=remedy)
+
+
+@_check(
     "ctype-ascii",
     "text search knows the letters of every language",
     why="With LC_CTYPE C, text search and pg_trgm cannot tell letters from punctuation outside of ASCII.",
@@ -157,7 +170,7 @@ def ctype_ascii(facts: Facts) -> Results:
     for name in sorted(names - ({"postgres"} - {facts.spec.database})):
         yield info(
             f"the database {name} has LC_CTYPE C: text search and pg_trgm miss words with characters outside of ASCII",
-            hint="if you use them, copy it into a database with another LC_CTYPE: haop explain ctype-ascii",
+            hint="if you use them: haop upgrade --by-dump --ctype C.UTF-8",
         )
 
 
@@ -280,6 +293,7 @@ SERVERS: tuple[Check[Facts], ...] = (
     password_differs,
     database_missing,
     collation_changed,
+    search_stale,
     ctype_ascii,
     slot_unknown,
     slot_unreserved,

@@ -137,14 +137,16 @@ class Rebuild:
         status = self._members.observe()
         primary = self._members.primary_for(status, self._node)
         state = status.node(self._node).service.state
-        if not (self._members.data.rebuilding(self._node) and state is State.RUNNING):
+        is_cloning = state is State.RUNNING and self._members.data.rebuilding(self._node)
+        if not is_cloning:
             self._take_down(status)
             note("stopped", self._node)
             if self._members.sync:  # a clone from a backup begins with less WAL than the node has confirmed
                 unconfirmed_standbys.doubt(self._members.project, primary)
                 sync_standbys.restore(self._members)
         with self._restored_on_error(start_again=state in {State.RUNNING, State.PAUSED}):
-            self._members.data.readmit(self._node, rebuild=True)
+            if not is_cloning:  # else the clone may be complete by now, and nothing would remove a new marker
+                self._members.data.readmit(self._node, rebuild=True)
             self._runtime.start(self._members.services()[self._node])
             note(f"clones {primary}", self._node)
             with guard_hold.release(self._members.project, "rebuild"):  # the clone may take hours

@@ -43,6 +43,7 @@ class Sidecar:
     per_host: ClassVar[bool] = False  # multi-host: one instance on each host, named after the host
     may_have_own_host: ClassVar[bool] = False  # multi-host: it may run on another host than the other sidecars
     serves_clients: ClassVar[bool] = True  # whether its restart interrupts the cluster's clients
+    fits_version: ClassVar[bool] = False  # its script or its programs are those of the nodes' version
     scrapes: ClassVar[bool] = False  # whether it reads the metrics of the guard
     is_guard: ClassVar[bool] = False  # the guard's feature starts, replaces and reports it
     needs_guard_service: ClassVar[bool] = False  # on one machine a guard that is a process does its work

@@ -275,7 +275,7 @@ class ComposeRuntime(Runtime):
             network=self._networks.names[1],
             secrets={secrets: "/run/secrets"}
             if is_applied
-            else {str(files / name): f"/run/secrets/{name}" for name in ("passfile", "ca.crt")},
+            else {str(files / name): f"/run/secrets/{name}" for name in ("passfile", "superuser_password", "ca.crt")},
             shared=self._volume("cluster"),
         )
 

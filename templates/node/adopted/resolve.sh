@@ -43,20 +43,10 @@ use() {  # the highest timeline so far, a note for the history file
     own=$((0x${own:-1}))
     for other in $(seq "$((own + 1))" "$1"); do echo '# of another node' >"pg_wal/$(printf %08X "$other").history"; done
     : >recovery.signal
-    # shellcheck disable=SC2016 # the dollars are those of SQL
-    printf '%s %s %s\n' 'DO $$BEGIN' \
-        "IF to_regrole('postgres') IS NULL THEN CREATE ROLE postgres SUPERUSER; END IF; IF to_regrole('$HAOP_ADMIN') IS NULL THEN CREATE ROLE $HAOP_ADMIN; END IF;" \
-        "EXECUTE format('ALTER ROLE $HAOP_ADMIN LOGIN SUPERUSER PASSWORD %L', rtrim(pg_read_file('/run/secrets/superuser_password'), chr(10))); END\$\$" |
-        postgres --single -D "$staged" -c config_file=/etc/haop/postgresql.conf -c archive_mode=off -c synchronous_standby_names= \
-            -c hot_standby=off -c restore_command=false -c "recovery_target_timeline=$own" -c exit_on_error=on -c default_transaction_read_only=off \
-            -c log_error_verbosity=terse -c log_statement=none postgres >/dev/null 2>/tmp/log ||
+    prepare_older_data "$staged" "$HAOP_ADMIN" /run/secrets/superuser_password -c config_file=/etc/haop/postgresql.conf \
+        -c hot_standby=off -c restore_command=false -c "recovery_target_timeline=$own" 2>/tmp/log ||
         fail "PostgreSQL cannot recover these files: $(sed -nE 's/.*(FATAL|PANIC): *//p' /tmp/log | tail -n 1)"
-    if [ "$2" ]; then
-        history=$(find pg_wal -name '????????.history' | sort | tail -n 1)
-        awk -F '\t' -v note="haop restore at=$(date +%s).0 $2" '
-            NF { if (last) print last; last = $0; entry = $1 "\t" $2 } END { print entry "\t" note }' "$history" >/tmp/history
-        cat /tmp/history >"$history"
-    fi
+    if [ "$2" ]; then note_restore . "$(date +%s).0" "$2"; fi
     echo 'the files that were put back' >restored  # node.sh reads this marker
     flush .
     pg_controldata -D . | sed -n 's/^Database system identifier: *//p' >/tmp/system

@@ -1,0 +1,24 @@
+"""Adoptions that are not finished. While the cluster does not own the data, other commands could start a stale node."""
+
+from collections.abc import Iterator
+
+from haop.project import Project
+from haop.project.unfinished import Unfinished, interrupted
+
+_OWN = frozenset({"adopt", "adopt --undo", "doctor", "report"})
+
+
+def unfinished(project: Project) -> Iterator[Unfinished]:
+    if not project.spec.adopted:
+        return
+    from haop.adoption.record import Record  # noqa: PLC0415 - every command imports this module
+
+    found = Record.read(project.root)
+    if found and found.released:
+        message, hint = "haop adopt --undo was interrupted", "complete it: haop adopt --undo"
+    elif found and (found.override or found.dump) and not found.moved:
+        message = "the adoption was interrupted before the cluster got the data"
+        hint = f"complete it: {found.command(project.root)}; or abandon it: haop adopt --undo"
+    else:
+        return
+    yield Unfinished(interrupted(message, hint), _OWN, may_look=False)

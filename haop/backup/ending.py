@@ -1,0 +1,79 @@
+"""The backups' part of the last steps after the data were replaced. Each function is safe to repeat."""
+
+from haop.backup import commands, folder
+from haop.backup.config import Archive, Offsite
+from haop.backup.service import BackupService, concise_errors
+from haop.cluster import Cluster
+from haop.errors import HaopError, NoPrimary
+from haop.model.lsn import Lsn
+from haop.model.service import State
+from haop.model.settings import ARCHIVE
+from haop.postgres import replication
+from haop.project import guard_hold
+from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.waiting import wait_until
+
+_START_SECONDS = 30.0
+_SEE_WHY = f"see why: haop logs --node {Archive.name}"
+
+
+def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bool) -> None:
+    """Run the backup services, in their present form, on the history of the running primary.
+
+    Raises:
+        HaopError: the repository cannot be used.
+    """
+    runtime = cluster.runtime
+    services = {name: each for name, each in cluster.services().items() if name in {Archive.name, Offsite.name}}
+    with progress.step(f"start {', '.join(services)} for these data"):
+        if is_other_cluster:
+            for name in reversed(services):
+                runtime.stop(name)
+            folder.require_mounted(cluster)
+        folder.check(cluster, restoring=True, switching=is_other_cluster)
+        if outdated := runtime.create(services, progress.step):
+            for name in outdated:
+                runtime.stop(name)
+            runtime.create(services, progress.step)
+        if is_other_cluster:
+            _switch_history(cluster)
+        for name, service in services.items():
+            if runtime.state(name).state is not State.RUNNING:
+                runtime.start(service)
+
+
+def await_archive(cluster: Cluster) -> None:
+    """Wait until it receives the primary's WAL. Raises `HaopError` if it does not."""
+    wait_until(lambda: _receives_wal(cluster), deadline=_START_SECONDS, waiting_for="the archive", hint=_SEE_WHY)
+    if cluster.project.spec.zero_loss:  # from here on, commits wait for it
+        with guard_hold.hold(cluster.project, "up"):
+            cluster.engine.converge(cluster.services(), NO_PROGRESS)
+
+
+def _receives_wal(cluster: Cluster) -> bool:
+    if cluster.runtime.state(Archive.name).state is not State.RUNNING:
+        raise HaopError("the backup service has ended", hint=_SEE_WHY)
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    with cluster.connected(primary.name) as session:
+        return replication.has_sent(session, ARCHIVE, Lsn(1))
+
+
+def _switch_history(cluster: Cluster) -> None:
+    """Another cluster's history is set aside, and one that was set aside for this primary comes back; see former.sh."""
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    service, arguments = BackupService.of(cluster, running=False), ("switch", primary.server.system_identifier)
+    with concise_errors():
+        for _ in service.run_isolated(arguments, lambda _: None, node=Archive.name):
+            pass
+
+
+def take_first_backup(cluster: Cluster, progress: Progress) -> None:
+    """Take a full backup, unless the present history has one that can be restored.
+
+    Raises:
+        HaopError: the backup service does not run, or the backup failed.
+    """
+    if not commands.health(cluster).restorable:
+        commands.take(cluster, progress, full=True, unless_restorable=True)

@@ -1,0 +1,129 @@
+"""The last steps of every command that has replaced the cluster's data, once the cluster runs on them.
+
+A task that fails becomes a finding, and blocks neither the next one nor any command. The next `haop up` tries it again.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+
+from haop.cluster import Cluster, routes
+from haop.cluster.feature import features
+from haop.errors import HaopError
+from haop.model.finding import Finding, Severity
+from haop.model.health import health
+from haop.operations import declared, restart, status
+from haop.project import guard_hold, replacement
+from haop.project.replacement import Failure, Replacement, Task
+from haop.system.progress import Progress
+
+_DISABLED = "SELECT DISTINCT subname::text FROM pg_subscription WHERE NOT subenabled ORDER BY 1"
+
+
+def prepare(cluster: Cluster, progress: Progress) -> Replacement | None:
+    """The tasks that are left, before the standbys start. Their clones may take hours, and `zero_loss` cannot wait."""
+    record = replacement.pending(cluster.project)
+    if not (record and cluster.project.spec.zero_loss and record.is_other_cluster):
+        return record
+    if {Task.START, Task.ARCHIVE} <= {*record.tasks} and cluster.engine.observe().primary:
+        with suppress(HaopError, OSError):  # it is tried again in its turn
+            _do(cluster, Task.ARCHIVE, record, progress)
+            replacement.write(cluster.project, record := _without(record, Task.ARCHIVE))
+    return record
+
+
+def complete(cluster: Cluster, record: Replacement, progress: Progress) -> status.Assessment:
+    """Do the tasks that are left, and write through each route of clients."""
+    project, warnings = cluster.project, list[str]()
+    if Task.START in record.tasks and record.are_older:
+        if record.by == replacement.MOVE_BACK:
+            _disable_subscriptions(cluster)
+        record = replace(record, subscriptions=disabled_subscriptions(cluster))
+    replacement.write(project, record := replace(_without(record, Task.START), failures={}))
+    with guard_hold.release(project, record.by):
+        for task in record.tasks:
+            if task is Task.ROUTES or (task is Task.BACKUP and Task.ARCHIVE in record.failures):
+                continue
+            try:
+                warnings += _do(cluster, task, record, progress)
+                record = _without(record, task)
+            except (HaopError, OSError) as error:
+                record = _failed(record, task, error)
+            replacement.write(project, record)
+        refused = {(each.code, each.node): each for each in _refused_writes(cluster, progress)}
+    first = next(iter(refused.values()), None)
+    record = _failed(record, Task.ROUTES, HaopError(first.message)) if first else _without(record, Task.ROUTES)
+    replacement.write(project, record)
+    found = status.observe(cluster)
+    findings = (*refused.values(), *(each for each in found.findings if (each.code, each.node) not in refused))
+    return replace(
+        found,
+        findings=findings,
+        health=health(found.status, findings),
+        warnings=tuple(warnings),
+        refused_writes=tuple(refused.values()) if found.status.primary else findings[:1],
+    )
+
+
+def _refused_writes(cluster: Cluster, progress: Progress) -> list[Finding]:
+    with progress.step("write through each route of clients"):
+        failed = [*routes.failures(cluster, _routes(cluster))]
+    if unfit := [each.node for each in failed if each.node and _may_be_unfit(cluster, each.node)]:
+        with suppress(HaopError):  # the finding stays
+            restart.sidecars(cluster, unfit, progress)
+        return [*routes.failures(cluster, _routes(cluster))]
+    return failed
+
+
+def _without(record: Replacement, task: Task) -> Replacement:
+    return replace(record, tasks=tuple(each for each in record.tasks if each is not task))
+
+
+def disabled_subscriptions(cluster: Cluster) -> tuple[str, ...]:
+    """Their names, as the primary has them; none if there is no primary."""
+    if not (primary := cluster.engine.observe().primary):
+        return ()
+    with cluster.connected(primary.name) as session:
+        return tuple(name for (name,) in session.execute(_DISABLED))
+
+
+def _disable_subscriptions(cluster: Cluster) -> None:
+    if primary := cluster.engine.observe().primary:
+        with cluster.connected(primary.name) as session:
+            session.execute("SET synchronous_commit = local; UPDATE pg_subscription SET subenabled = false")
+
+
+def _do(cluster: Cluster, task: Task, record: Replacement, progress: Progress) -> list[str]:
+    if task is Task.DECLARATIONS:
+        declared.check(cluster)
+        declared.converge(cluster, progress)
+    return [each for feature in features() for each in feature.after_replacement(cluster, task, record, progress)]
+
+
+def _may_be_unfit(cluster: Cluster, name: str) -> bool:
+    """Whether it may still run the script of another version."""
+    sidecar = cluster.project.spec.sidecars.get(name)
+    return bool(sidecar and sidecar.fits_version)
+
+
+def _failed(record: Replacement, task: Task, error: HaopError | OSError) -> Replacement:
+    message, hint = (error.message, error.hint or "") if isinstance(error, HaopError) else (str(error), "")
+    failure = Failure(message, hint if "haop up" in hint else f"{hint or 'remove the cause'}; then: haop up")
+    tasks = record.tasks if task in record.tasks else (*record.tasks, task)
+    return replace(record, tasks=tasks, failures={**record.failures, task: failure})
+
+
+def _routes(cluster: Cluster) -> Iterable[routes.Route]:
+    spec, primary = cluster.project.spec, cluster.engine.observe().primary
+    if not primary:
+        return
+    failure = Finding(
+        code="application-refused",
+        severity=Severity.ERROR,
+        message=f"{spec.owner} cannot write to {spec.database} on the primary {primary.name}",
+        hint="apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser",
+    )
+    yield routes.Route(address=primary.endpoint, failure=failure)
+    for feature in features():
+        with suppress(HaopError):  # the status reports a runtime that does not answer
+            yield from feature.routes(cluster)

@@ -1,0 +1,60 @@
+"""The file in which work that can be resumed records its progress. All such records are read and written here."""
+
+import json
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any, ClassVar, Generic, Protocol, TypeVar
+
+from haop.errors import Refused
+from haop.system import state_file
+
+
+class _Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+
+T = TypeVar("T", bound=_Dataclass)
+
+
+class Damaged(Refused):
+    """A record cannot be read, so haop does not know how far the work has come."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecordFile(Generic[T]):
+    """A dataclass as JSON. A field that an earlier release did not write needs a default."""
+
+    path: Path
+    kind: type[T]
+    without_it: str = ""  # what to do if it is damaged
+
+    def read(self) -> T | None:
+        """The record; None if there is none.
+
+        Raises:
+            Damaged: it is not what haop has written.
+        """
+        try:
+            return self._parse(self.path.read_bytes())
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        except (IsADirectoryError, RecursionError, ValueError) as error:
+            raise Damaged(f"the record {self.path} is damaged", hint=self.without_it) from error
+
+    def write(self, record: T | None) -> None:
+        """Replace the record atomically and durably; None removes it."""
+        if record is None:
+            self.path.unlink(missing_ok=True)
+        else:
+            state_file.write(self.path, json.dumps(asdict(record), indent=2))
+
+    def _parse(self, content: bytes) -> T:
+        import msgspec  # noqa: PLC0415 - every command looks for records, and most find none
+
+        document = json.loads(content)
+        if isinstance(document, list):  # an earlier release wrote only the first field
+            document = {next(iter(self.kind.__dataclass_fields__)): document}
+        try:
+            return msgspec.convert(document, self.kind)
+        except msgspec.ValidationError as error:
+            raise ValueError(error) from error

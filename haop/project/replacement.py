@@ -1,0 +1,98 @@
+"""The record that a command has replaced the cluster's data, and of the tasks that are left.
+
+`haop up` does them, so each such command ends the same way, also after an interruption. See `operations/ending.py`.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from haop.project import Project
+from haop.project.record_file import RecordFile
+
+FILE = "replaced.json"
+MOVE_BACK = "move --back"  # the only command that starts older data as they are
+
+
+class Task(StrEnum):
+    """In their order. Only a failure of the first one ends the command."""
+
+    START = "start"  # today's passwords, the standbys, the guard, and the sidecars that serve clients
+    DECLARATIONS = "declarations"
+    ARCHIVE = "archive"
+    STATISTICS = "statistics"
+    BACKUP = "backup"
+    ROUTES = "routes"  # a write through each
+
+    @property
+    def consequence(self) -> str:
+        """What its failure means."""
+        return {
+            Task.DECLARATIONS: "roles, databases or extensions of haop.toml may be missing",
+            Task.ARCHIVE: "no WAL is archived and no backup is taken",
+            Task.STATISTICS: "the planner's statistics or the updates of extensions are missing until the next haop up",
+            Task.BACKUP: "these data have no backup",
+            Task.ROUTES: "the application cannot write",
+        }[self]
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    message: str
+    hint: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replacement:
+    """Data that have taken the place of others."""
+
+    by: str  # the command
+    tasks: tuple[Task, ...]  # that are left
+    failures: Mapping[Task, Failure] = field(default_factory=dict)
+    are_older: bool = False  # their subscriptions are disabled
+    is_other_cluster: bool = False  # they may have another system identifier than the backups
+    subscriptions: tuple[str, ...] = ()  # that were disabled; until `haop acknowledge`
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether a task has not been tried to its end."""
+        waiting = {Task.BACKUP} if Task.ARCHIVE in self.failures else set()
+        return bool({*self.tasks} - {*self.failures} - waiting)
+
+
+def begin(
+    project: Project, by: str, *, are_older: bool = False, is_other_cluster: bool = False, statistics: bool = False
+) -> None:
+    """Record the replacement, before any server starts on the data. What an earlier one has left stays to do."""
+    earlier = read(project) or Replacement(by=by, tasks=())
+    is_other_cluster |= earlier.is_other_cluster and Task.BACKUP in earlier.tasks
+    optional = {Task.STATISTICS: statistics or Task.STATISTICS in earlier.tasks, Task.BACKUP: is_other_cluster}
+    record = replace(
+        earlier,
+        by=by,
+        tasks=tuple(task for task in Task if optional.get(task, True)),
+        failures={},
+        are_older=are_older or (earlier.are_older and Task.START in earlier.tasks),
+        is_other_cluster=is_other_cluster,
+    )
+    write(project, record)
+
+
+def read(project: Project) -> Replacement | None:
+    return _file(project).read()
+
+
+def pending(project: Project) -> Replacement | None:
+    """The record, if a task is left."""
+    record = read(project)
+    return record if record and record.tasks else None
+
+
+def write(project: Project, record: Replacement | None) -> None:
+    """The file is removed once nothing is left to do or to report."""
+    _file(project).write(record if record and (record.tasks or record.subscriptions) else None)
+
+
+def _file(project: Project) -> RecordFile[Replacement]:
+    hint = "delete it, then: haop up; haop backup --full; and check your subscriptions, which may be disabled"
+    return RecordFile(project.records / FILE, Replacement, hint)

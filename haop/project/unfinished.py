@@ -1,0 +1,126 @@
+"""Work that was begun and is not complete: what `haop status` says of it, and the gate that every command passes.
+
+A feature reports its own in its `unfinished.py`; see `haop/features.py`.
+"""
+
+import re
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from haop.errors import Refused
+from haop.features import modules
+from haop.model.finding import Finding, Severity
+from haop.project import STATE, Project, intent, locks, moved, replacement
+from haop.project.record_file import Damaged
+
+ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})
+_COMMAND_THAT_CHANGES = re.compile(r"\bhaop (up|failover|rejoin|rebuild|switchover|restart|restore|drill)\b")
+
+
+@dataclass(frozen=True, slots=True)
+class Unfinished:
+    """One piece of such work. The hint of its finding names the command that completes it."""
+
+    finding: Finding
+    own_commands: Collection[str] = ()  # only these and `ALWAYS_ALLOWED` may change the cluster; none: all may
+    may_look: bool = True  # whether other commands may read the cluster
+
+    def allows(self, command: str, *, changing: bool) -> bool:
+        is_open = not self.own_commands or (self.may_look and not changing)
+        return is_open or command in ALWAYS_ALLOWED or command in self.own_commands
+
+
+def find(project: Project) -> Iterator[Unfinished]:
+    """All unfinished work, and the damaged records."""
+    sources: list[Callable[[Project], Iterator[Unfinished]]] = [_move]
+    sources += [module.unfinished for module in modules("unfinished")]
+    for source in (*sources, _replacement, _operation):
+        try:
+            yield from source(project)
+        except Damaged as error:
+            finding = Finding(code="record-damaged", severity=Severity.WARNING, message=error.message, hint=error.hint)
+            yield Unfinished(finding, ALWAYS_ALLOWED)
+
+
+def require_allowed(project: Project, command: str, *, changing: bool = False) -> None:
+    """Refuse a command that unfinished work does not allow.
+
+    Raises:
+        Refused: names the command that completes the work, or the process that is still at it.
+    """
+    for work in find(project):
+        if not work.allows(command, changing=changing):
+            locks.require_not_running(project, *work.own_commands)
+            raise Refused(work.finding.message, hint=work.finding.hint)
+
+
+def leading_out(project: Project) -> Callable[[str | None], str | None]:
+    """A function that replaces a hint whose command would be refused, by the one that completes the work."""
+    remedy = next((work.finding.hint for work in find(project) if work.own_commands and work.finding.hint), None)
+    return lambda hint: remedy if remedy and _COMMAND_THAT_CHANGES.search(hint or "") else hint
+
+
+def findings(project: Project) -> Iterator[Finding]:
+    return (work.finding for work in find(project))
+
+
+def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> list[Finding]:
+    mended = leading_out(project)
+    return [replace(finding, hint=mended(finding.hint)) for finding in found]
+
+
+def interrupted(message: str, hint: str, node: str | None = None) -> Finding:
+    return Finding(code="interrupted", severity=Severity.WARNING, node=node, message=message, hint=hint)
+
+
+def _in_progress(summary: str) -> Unfinished:
+    return Unfinished(Finding(code="in-progress", severity=Severity.INFO, message=f"in progress: {summary}"))
+
+
+def _move(project: Project) -> Iterator[Unfinished]:
+    left, copy = moved.departure(project), moved.arrival(project)
+    if left and (Path(left.to) / STATE / moved.ARRIVAL).exists():
+        message = f"the move to {left.to} is not finished, and writes are stopped"
+        hint = f"complete it: haop -C {project.root} move {left.to}"
+    elif left:
+        message = f"this cluster has moved to {left.to}"
+        hint = f"work there: haop -C {left.to} status; to move back: haop move --back"
+    elif copy:
+        message = f"this cluster is a copy of the one in {copy.origin}"
+        hint = f"complete the move: haop -C {copy.origin} move {project.root}; what it does: haop logs"
+    else:
+        return
+    yield Unfinished(interrupted(message, hint), {"move", "copy"}, may_look=False)
+
+
+def _replacement(project: Project) -> Iterator[Unfinished]:
+    if not (record := replacement.read(project)):
+        return
+    if record.is_interrupted and locks.command(project):
+        yield _in_progress(f"the last steps of haop {record.by}")
+    elif record.is_interrupted:
+        yield Unfinished(interrupted(f"interrupted: haop {record.by}", "complete it: haop up"))
+    for task, failure in record.failures.items():
+        if task is replacement.Task.ROUTES:  # the status tries them by itself
+            continue
+        is_danger = task is not replacement.Task.STATISTICS
+        yield Unfinished(
+            Finding(
+                code="step-failed",
+                severity=Severity.WARNING if is_danger else Severity.INFO,
+                message=f"after haop {record.by}, {task.consequence}: {failure.message}",
+                hint=failure.hint if is_danger else None,
+            )
+        )
+
+
+def _operation(project: Project) -> Iterator[Unfinished]:
+    if not (record := intent.read(project)):
+        return
+    if intent.is_running(project, record):
+        yield _in_progress(record.summary)
+    elif intent.read(project) == record:  # else it has ended just now
+        yield Unfinished(
+            interrupted(f"interrupted: {record.summary}", f"repair the cluster: {record.remedy}", record.node)
+        )

@@ -1,0 +1,107 @@
+"""Indexes and columns that store what one version of PostgreSQL computes, and another one computes differently.
+
+`haop/model/versions.py` lists the changes. An upgrade finds what depends on them; `haop doctor` tries samples of rows.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from haop.cluster import Cluster
+from haop.errors import ConnectionFailed
+from haop.model.finding import Gap
+from haop.model.versions import TEXT_SEARCH, VERSIONS, Change
+from haop.postgres.connection import BoundedConnection, query
+from haop.upgrade import databases
+
+_DATABASE = """SELECT oid, datlocprovider = 'c', pg_encoding_to_char(encoding) = 'UTF8',
+    EXISTS (SELECT FROM pg_ts_config_map JOIN pg_ts_dict AS dictionary ON dictionary.oid = mapdict
+        JOIN pg_ts_template AS template ON template.oid = dicttemplate WHERE tmplname = 'unaccent')
+    FROM pg_database WHERE datname = current_database()"""
+_HAS_CHARACTERS = """SELECT FROM (SELECT ROW(whole.*)::text AS line FROM {} AS whole OFFSET 0) AS lines
+    WHERE octet_length(line) <> length(line) AND (NOT unicode_assigned(line) OR line COLLATE "C" ~ '[{}]') LIMIT 1"""
+_FIRST_CHANGE = min(major for major, each in VERSIONS.items() if each.changes)
+_BY_INDEX = "SET enable_seqscan = off; SET enable_tidscan = off; SET jit = off; SET statement_timeout = '5s'"
+
+
+@dataclass(frozen=True, slots=True)
+class Dependent:
+    """An index, a column, a materialised view or a partition key that a change concerns."""
+
+    database: str
+    database_oid: int
+    kind: str
+    oid: int
+    name: str
+    why: str
+    table: str
+    source: str | None  # a column from which a generated one is computed
+
+    def __str__(self) -> str:
+        return f"the {self.kind} {self.name} of the database {self.database}"
+
+    @property
+    def remedy(self) -> str:
+        """For anything but an index."""
+        return {
+            "generated column": f"UPDATE {self.table} SET {self.source} = {self.source}",  # noqa: S608 - only shown
+            "materialised view": f"REFRESH MATERIALIZED VIEW {self.name}",
+            "column": "compute it again, as your application or its trigger does",
+        }.get(self.kind, "check that its rows are in the right partitions")
+
+
+def dependents(cluster: Cluster, version: int, *, has_other_ctype: bool = False) -> list[Dependent]:
+    """What an upgrade of the primary to that version would leave with stale contents; each once."""
+    old = cluster.project.spec.postgres
+    changes = [change for major, each in VERSIONS.items() if old < major <= version for change in each.changes]
+    changes += [TEXT_SEARCH] if has_other_ctype else []
+    found: dict[tuple[str, str, str], Dependent] = {}
+    for database, link in databases.each_database(cluster) if changes else ():
+        for each in _in_database(database, link, changes, knows_unicode=VERSIONS[old].builtin_locale):
+            found.setdefault((database, each.kind, each.name), each)
+    return [*found.values()]
+
+
+def _in_database(
+    database: str, link: BoundedConnection, changes: Sequence[Change], *, knows_unicode: bool
+) -> Iterator[Dependent]:
+    database_oid, is_libc, is_utf8, has_unaccent = link.execute(_DATABASE).fetchall()[0]
+    for change in changes:
+        if (change.spares_libc and is_libc) or (change.characters and not (is_utf8 and knows_unicode)):
+            continue
+        searches = TEXT_SEARCH.functions if change.uses_dictionary and has_unaccent else ()
+        parameters = {"functions": [*change.functions, *searches], "classes": [*change.classes]}
+        for kind, oid, name, table, source in link.execute(query("upgrade/dependents"), parameters).fetchall():
+            if not change.characters or databases.run(link, _HAS_CHARACTERS.format(table, change.characters)):
+                yield Dependent(database, database_oid, kind, oid, name, change.what, table, source)
+
+
+def computed_again(cluster: Cluster) -> list[str]:
+    """What the restore of a dump computes, besides indexes."""
+    return [
+        f"{title} of the database {database}"
+        for database, link in databases.each_database(cluster)
+        for (title,) in link.execute(query("upgrade/computed"))
+    ]
+
+
+def stale(cluster: Cluster) -> dict[str, str | Gap]:
+    """The indexes and columns for text search that miss a sampled row, each with its remedy; or why it is unknown.
+
+    The samples run the functions of the tables' owners, so they run as the role that can only read.
+    """
+    found: dict[str, str | Gap] = {}
+    if cluster.project.spec.postgres < _FIRST_CHANGE:
+        return found
+    for database, link in databases.each_database(cluster):
+        for title, remedy, statement in link.execute(query("upgrade/searches")).fetchall():
+            name, login = f"{title} of the database {database}", replace(cluster.accounts.reader, database=database)
+            if isinstance(found.get(name), str):
+                continue
+            try:
+                with databases.session(cluster, login) as reader:
+                    reader.execute(_BY_INDEX)
+                    if databases.run(reader, statement) == [(True,)]:
+                        found[name] = remedy
+            except ConnectionFailed as error:  # it takes too long, or the role cannot read the table
+                found[name] = Gap(f"{name}: {error.message}; if pg_upgrade has kept it: {remedy}")
+    return found

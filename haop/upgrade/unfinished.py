@@ -1,0 +1,37 @@
+"""Upgrades that are not finished."""
+
+from collections.abc import Iterator
+
+from haop.model.finding import Finding, Severity
+from haop.project import Project, locks
+from haop.project.unfinished import Unfinished
+from haop.upgrade import record
+
+
+def unfinished(project: Project) -> Iterator[Unfinished]:
+    if (left := record.read_minor(project)) is not None:
+        names = ", ".join(sorted({name for name, _ in left}))
+        message = "a minor upgrade is not complete" + (f": indexes on text may be wrong in {names}" if left else "")
+        yield Unfinished(_running(project, "a minor upgrade") or _interrupted(message, record.MINOR_REMEDY))
+    if not (begun := record.read(project)):
+        return
+    if begun.is_settled:
+        # Without a hint, which would change the exit code of `haop status --strict`.
+        message = f"{begun.unused_data} are kept; to delete them: haop upgrade --finish"
+        yield Unfinished(Finding(code="upgrade-data-kept", severity=Severity.INFO, message=message))
+        return
+    severity = Severity.ERROR if begun.is_switching else Severity.WARNING
+    finding = _running(project, begun.summary) or _interrupted(
+        f"{begun.summary} was interrupted", begun.remedy, severity
+    )
+    yield Unfinished(finding, {"upgrade"} if begun.is_switching else ())
+
+
+def _running(project: Project, summary: str) -> Finding | None:
+    if (holder := locks.command(project)) and holder["command"] == "upgrade":
+        return Finding(code="upgrade-running", severity=Severity.INFO, message=f"{summary} is running")
+    return None
+
+
+def _interrupted(message: str, hint: str, severity: Severity = Severity.WARNING) -> Finding:
+    return Finding(code="upgrade-interrupted", severity=severity, message=message, hint=hint)

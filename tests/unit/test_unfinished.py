@@ -1,0 +1,95 @@
+"""Every record of unfinished work: damage is one clear error, and each hint names a command that is allowed."""
+
+import json
+import re
+
+import pytest
+
+from haop.adoption import record as adoption
+from haop.model.finding import Finding, Severity
+from haop.operations.init import InitOptions, initialise
+from haop.project import intent, load, moved, replacement, unfinished
+from haop.upgrade import record as upgrade
+from haop.upgrade.record import Phase, Programs
+
+FILES = ("moved.json", "arriving.json", "adopt.json", "upgrade.json", "upgrade-minor.json", "replaced.json")
+DAMAGE = (
+    b"",
+    b"{",
+    b"null",
+    b"7",
+    b"\xff",
+    b"[1]",
+    b'{"to": 1, "phase": "x", "by": [], "collations": 3}',
+    b"[" * 10**5,
+)
+
+
+@pytest.fixture
+def project(folder):
+    root = initialise(folder / "shop", InitOptions(runtime="local")).project.root
+    config = root / "haop.toml"
+    text = config.read_text().replace('runtime = "local"', 'runtime = "compose"')
+    config.write_text(re.sub(r'(?m)^name = "db1".*', r'\g<0>\nvolume = "data"', text))
+    return load(root)
+
+
+def begin_upgrade(project, phase, *, after=18):
+    begun = upgrade.Record(
+        phase=phase, before=Programs(17), after=Programs(after), primary="db1", by_dump=True, update_extensions=True
+    )
+    upgrade.write(project, begun, phase)
+
+
+def begin_adoption(project, **steps):
+    taken = adoption.AdoptedVolume(volume="data", mount="/data", before=".", after="17")
+    dump = adoption.Dump(version="14", restart="no", outage_seconds=1)
+    adoption.Record(container="db", id="1", taken=taken, accounts=(), undo=(), dump=dump).save(project.root, **steps)
+
+
+STATES = {
+    **{f"upgrade {phase}": lambda project, phase=phase: begin_upgrade(project, phase) for phase in Phase},
+    "dump": lambda project: begin_upgrade(project, Phase.STARTING, after=17),
+    "minor upgrade": lambda project: upgrade.write_minor(project, set()),
+    "adoption": begin_adoption,
+    "undo": lambda project: begin_adoption(project, released=True),
+    "move": lambda project: moved.set_departure(project, moved.Departure("/elsewhere", "db1", "0/1")),
+    "restore": lambda project: replacement.begin(project, "restore"),
+    "switchover": lambda project: intent.begin(project, "switchover", "db1"),
+    "drill": lambda project: intent.begin(project, "drill failover", "db1"),
+}
+
+
+@pytest.mark.parametrize("second", ["restore", "switchover", "minor upgrade"])
+@pytest.mark.parametrize("first", STATES)
+def test_hints_name_only_commands_that_are_allowed(project, first, second):
+    STATES[first](project)
+    STATES[second](project)
+    other = Finding(code="no-primary", severity=Severity.ERROR, message="", hint="haop up, or haop failover")
+    found = unfinished.with_hints_that_lead_out(project, [other, *unfinished.findings(project)])
+    commands = [each for finding in found for each in re.findall(r"haop (?!-C)(\w+(?: --undo)?)", finding.hint or "")]
+    assert commands
+    for command in commands:
+        unfinished.require_allowed(project, command, changing=True)
+
+
+@pytest.mark.parametrize("damage", DAMAGE, ids=range(len(DAMAGE)))
+@pytest.mark.parametrize("name", FILES)
+def test_damaged_record_is_one_clear_error(project, haop, name, damage):
+    project.state.mkdir(exist_ok=True)
+    (project.state / name).write_bytes(damage)
+    done = haop("-C", str(project.root), "up")
+    assert (done.code, done.err.count("error:")) == (2, 1)
+    assert f"{name} is damaged" in " ".join(done.err.split())
+    assert [each.code for each in unfinished.findings(project)] == ["record-damaged"]
+
+
+def test_records_of_earlier_releases_open(project):
+    project.state.mkdir(exist_ok=True)
+    (project.state / "upgrade-minor.json").write_text('[["shop", 100]]')
+    programs = {"postgres": 16, "image": None, "bindir": None}
+    old = {"phase": "done", "before": programs, "after": programs | {"postgres": 17}, "primary": "db1"}
+    old |= {"by_dump": False, "update_extensions": True, "started_at": None, "has_returned": False}
+    (project.state / "upgrade.json").write_text(json.dumps(old))
+    assert upgrade.read_minor(project) == {("shop", 100)}
+    assert upgrade.read(project).unused_data == "the data of PostgreSQL 16"
