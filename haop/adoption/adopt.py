@@ -283,6 +283,7 @@ def _move(cluster: Cluster, state: Record, docker: OldContainerClient, progress:
     if state.moved:
         return state
     spec, taken = cluster.project.spec, state.taken
+    cluster.runtime.stop("db1")  # after an interruption Docker may keep restarting it, without data
     with progress.step(f"stop {state.container}"):
         docker.stop(state.id)
     with progress.step(f"prepare volume {taken.volume}: move data from {taken.before} to {taken.after}"):

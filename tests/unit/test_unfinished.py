@@ -25,13 +25,20 @@ DAMAGE = (
 )
 
 
-@pytest.fixture
-def project(folder):
-    root = initialise(folder / "shop", InitOptions(runtime="local")).project.root
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    root = initialise(tmp_path_factory.mktemp("records") / "shop", InitOptions(runtime="local")).project.root
     config = root / "haop.toml"
     text = config.read_text().replace('runtime = "local"', 'runtime = "compose"')
     config.write_text(re.sub(r'(?m)^name = "db1".*', r'\g<0>\nvolume = "data"', text))
     return load(root)
+
+
+@pytest.fixture
+def project(shared):
+    yield shared
+    for name in (*FILES, "open.json"):
+        (shared.state / name).unlink(missing_ok=True)
 
 
 def begin_upgrade(project, phase, *, after=18):
