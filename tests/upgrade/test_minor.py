@@ -175,7 +175,7 @@ def test_other_programs_on_processes():
         sql(cluster, _TABLES)
         bindir, before = require_bindir(15), starts(cluster)
         assert upgrade(cluster)["plan"] is None
-        assert "--to" in haop(cluster, "upgrade", "--by-dump", code=2).stderr
+        assert "Dump and restore the cluster?" in haop(cluster, "upgrade", "--by-dump", code=2).stderr
         assert "--to 18" in haop(cluster, "upgrade", "--bindir", str(require_bindir(18)), code=2).stderr
 
         # PostgreSQL finds its other files relative to its programs.
