@@ -26,6 +26,14 @@ class AdoptionFeature(Feature):
             return False
         return renamed.follow(cluster, state, progress) or passwords.add_own_superuser(cluster, state)
 
+    def before_replacement(self, cluster: Cluster) -> None:
+        """Only the present data can show which of the application's variables is its password."""
+        if cluster.project.spec.guests:
+            from haop.adoption import passwords
+
+            with suppress(HaopError):  # there may be no primary
+                passwords.follow(cluster, may_set=False)
+
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
         adopted_volume.require_own_files(cluster)
 

@@ -81,7 +81,8 @@ def follow(cluster: Cluster, *, may_set: bool) -> None:
     with databases.primary(cluster) as link:
         stored, before = roles.verifiers(link, of_env), cluster.accounts.held_passwords
         wanted = {role: of_env[role] for role in stored}
-        if differing := [role for role in stored if not roles.matches(stored[role], role, of_env[role])]:
+        differing = [role for role in stored if not roles.matches(stored[role], role, of_env[role])]
+        if differing or before:
             held = of_stack(cluster)
             # Without its containers haop does not see the variables that the stack gets from a shell.
             is_down = not cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
@@ -91,6 +92,10 @@ def follow(cluster: Cluster, *, may_set: bool) -> None:
                 )
                 fallback = before[role] if stays else of_env[role]
                 wanted[role] = next((each for each in held if roles.matches(stored[role], role, each)), fallback)
+            # Older data, after a restore, may have the password of .env again; the application still has its own.
+            for role in (before.keys() & stored.keys()) - {*differing}:
+                if before[role] in held and of_env[role] not in held:
+                    wanted[role] = before[role]
         _write(cluster, HELD_PASSWORDS, {role: each for role, each in wanted.items() if each != of_env[role]})
         if may_set:
             _set(cluster, link, wanted)

@@ -12,6 +12,7 @@ from haop.backup.config import Archive
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
+from haop.cluster.feature import prepare_replacement
 from haop.engines.base import Restorable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import State
@@ -120,6 +121,7 @@ class ClusterRestore:
                     hint = "repeat the command once there is a primary: haop status"
                     raise Refused("another node is the primary now; nothing was changed", hint=hint)
                 require_hosts(cluster)
+                prepare_replacement(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
                     self._replacing_since = SYSTEM_CLOCK.now()
                     replacement.begin(cluster.project, "restore", are_older=True)

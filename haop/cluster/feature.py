@@ -47,6 +47,9 @@ class Feature:
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Called once replication is verified, before services are restarted for a changed `haop.toml`."""
 
+    def before_replacement(self, cluster: Cluster) -> None:
+        """Note what only the present data can tell: a command is about to replace them by older ones."""
+
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:
@@ -131,6 +134,12 @@ def planned_stop(
                 feature.around_planned_stop(cluster, note, force=force, cancellable=cancellable)
             )
         yield note
+
+
+def prepare_replacement(cluster: Cluster) -> None:
+    """All features' `before_replacement`."""
+    for feature in features():
+        feature.before_replacement(cluster)
 
 
 def stop_features(cluster: Cluster) -> bool:

@@ -11,6 +11,7 @@ import os
 import socket
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import timedelta
@@ -19,7 +20,7 @@ from pathlib import Path
 from typing import Protocol
 
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
-from haop.monitoring import alerts, delivery, server
+from haop.monitoring import alerts, delivery, planned_stop, server
 from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE, addresses_digest
 from haop.monitoring.notifier import Notifier, start_supervised
 from haop.monitoring.observation import Observation
@@ -54,6 +55,8 @@ class _Guard:
         self._can_alert = can_alert  # the guard sends the heartbeat
 
     def observation(self) -> Observation:
+        while planned_stop.is_active(_SOCKET.parent):
+            time.sleep(1)
         try:
             return Observation.from_json(self.page(server.OBSERVATION if self._can_alert() else server.MUTE))
         except ValueError as error:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from importlib.util import find_spec
+from pathlib import Path
 from typing import Any
 
 from haop.cluster import Cluster
@@ -12,8 +13,8 @@ from haop.model.authentication import EXPORTER, derived_password
 from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
-from haop.monitoring import stored
-from haop.monitoring.config import INSTALL_APPRISE, STATE_FILE, Monitoring, Notify, service_name
+from haop.monitoring import planned_stop, stored
+from haop.monitoring.config import INSTALL_APPRISE, SOCKET, STATE_FILE, Monitoring, Notify, service_name
 from haop.postgres import roles
 from haop.postgres.connection import connected, query
 from haop.system.progress import Progress
@@ -34,6 +35,7 @@ class MonitoringFeature(Feature):
         Raises:
             ConnectionFailed: the server does not answer.
         """
+        planned_stop.end(_shared_folder(cluster))
         monitoring = cluster.project.spec.sidecars.get(Monitoring.name)
         wanted = isinstance(monitoring, Monitoring) and monitoring.exporter
         primary = cluster.engine.observe().primary
@@ -45,6 +47,12 @@ class MonitoringFeature(Feature):
                     if wanted:
                         password = derived_password(cluster.secrets.admin_password, EXPORTER)
                         roles.ensure_passwords(link, {EXPORTER: password})
+
+    def stop(self, cluster: Cluster) -> bool:
+        """The guard has just been stopped; the notifier's container goes on."""
+        if cluster.deployment.has_guard and service_name(cluster.project.spec):
+            planned_stop.begin(_shared_folder(cluster))
+        return False
 
     def after_deletion(self, cluster: Cluster) -> None:
         """The open problems were those of the deleted data."""
@@ -73,6 +81,10 @@ class MonitoringFeature(Feature):
 
 
 FEATURE = MonitoringFeature()
+
+
+def _shared_folder(cluster: Cluster) -> Path:
+    return (cluster.project.records / SOCKET).parent
 
 
 def obstacle(cluster: Cluster) -> tuple[str, str] | None:

@@ -12,7 +12,7 @@ from datetime import datetime
 
 from haop.backup.repository import local_time
 from haop.cluster import Cluster, trends
-from haop.cluster.feature import features, planned_stop, stop_features
+from haop.cluster.feature import features, planned_stop, prepare_replacement, stop_features
 from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
 from haop.model.server import Role
@@ -244,6 +244,7 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
     if has_run := bool(begun.started_at):
         up.require_startable(old, with_backups=False)
         _require_old_data(old, begun)
+        prepare_replacement(new)
     with audited(project, "upgrade --back", node=begun.primary) as outcome:
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
         begun = record.write(project, begun, Phase.RETURNING)

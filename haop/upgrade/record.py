@@ -141,5 +141,5 @@ def _minor_file(project: Project) -> RecordFile[_Minor]:
 
 
 def _file(project: Project) -> RecordFile[Record]:
-    hint = "if haop status shows a primary, delete the file; else see: haop explain record-damaged"
+    hint = "if a node is the primary, delete upgrade.json of the records; else see: haop explain record-damaged"
     return RecordFile(project.records / "upgrade.json", Record, hint)

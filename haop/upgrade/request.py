@@ -37,7 +37,10 @@ class Request:
             hint = "haop upgrade --back" if self.back else "haop upgrade --finish"
             raise Refused("--back and --finish take no other options than --yes and --json", hint=hint)
         if self.ctype is not None and not (self.by_dump and self.ctype):
-            raise Refused("--ctype needs a locale, and a dump", hint="haop upgrade --by-dump --ctype C.UTF-8")
+            raise Refused(
+                f"--ctype needs {'--by-dump' if self.ctype else 'a locale'}",
+                hint="haop upgrade --by-dump --ctype C.UTF-8",
+            )
 
     @property
     def names_programs(self) -> bool:

@@ -75,6 +75,6 @@ create_cluster() {  # options of initdb
     mkdir "$new"
     own "$new"
     as_postgres "${bin}initdb" -D "$new" -U "$HAOP_SUPERUSER" --auth=reject --no-sync "$@" >/dev/null 2>"$private/why" ||
-        fail 'initdb fails with the encoding and the locale of the old cluster' "$private/why"
+        fail 'initdb fails with the encoding and the locale of the old cluster, or with that of --ctype' "$private/why"
     isolate "$new"
 }

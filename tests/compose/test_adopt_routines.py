@@ -200,6 +200,20 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
         wait_until(lambda: "password-held" not in findings(haop), deadline=10, waiting_for="the finding to end")
 
 
+@pytest.mark.matrix_only
+def test_restore_keeps_the_password_that_the_application_has_got_since(haop, folder):
+    with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
+        assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done
+        succeed(haop, "backup")
+        succeed(haop, "restore-point", "before")
+        stack.sql("ALTER ROLE shop PASSWORD 'second'")
+        stack.edit("PGPASSWORD: secret", "PGPASSWORD: second")
+        stack.edit("POSTGRES_PASSWORD: secret", "POSTGRES_PASSWORD: second")
+        stack.compose("up", "--detach", "--wait")
+        succeed(haop, "restore", "--to-name", "before", "--yes")
+        assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", True)
+
+
 def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
     (folder / "init").mkdir()
     (folder / "init/1.sql").write_text("CREATE ROLE clerk; CREATE TABLE seeds AS SELECT 7 AS seed;")

@@ -53,6 +53,7 @@ class Life:
 
     def __init__(self, cluster, runtime, rng):
         self.first, self.runtime, self.rng, self.root = cluster, runtime, rng, cluster.project.root
+        self.was_killed = False
         self.tokens, self.before_upgrade, self.numbers = set(), set(), itertools.count(1)
 
     @property
@@ -143,6 +144,7 @@ class Life:
     def _run(self, kind, *arguments):
         if self.rng.random() < 0.4:
             print("killed", at := self.rng.choice(_KILLS[kind]))
+            self.was_killed = True
             interrupt(("-C", self.root, *arguments, "--yes"), at)
             follow_hints(self.root)
         else:
@@ -186,5 +188,9 @@ def test_application_works_after_every_step(runtime, repetition, folder, store: 
         for _ in range(_STEPS):
             step = rng.choice(life.possible())
             print("step:", step.__name__)
+            receiver.messages.clear()
+            life.was_killed = False
             step()
+            if step.__name__.startswith(("upgrade", "back")) and not life.was_killed:
+                assert not [title for title in receiver.titles() if "no metrics" in title and "solved" not in title]
             life.check()

@@ -1,0 +1,39 @@
+"""Tells the notifier's container that a command has stopped the guard on purpose, as an upgrade does.
+
+The command holds a lock on a file beside the guard's socket. If it is killed, the lock ends, and the alert is sent.
+"""
+
+import fcntl
+import os
+import time
+from contextlib import suppress
+from pathlib import Path
+
+_FILE = "planned-stop"
+_LONGEST_SECONDS = 600  # a command that hangs is an outage, too
+
+_held: dict[Path, int] = {}
+
+
+def begin(folder: Path) -> None:
+    """Hold the lock until `end`, or until this process exits."""
+    end(folder)
+    with suppress(OSError):  # then the notifier sends its alert
+        descriptor = _held[folder] = os.open(folder / _FILE, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o644)
+        os.fchmod(descriptor, 0o644)
+        os.utime(descriptor)
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+
+
+def end(folder: Path) -> None:
+    if folder in _held:
+        os.close(_held.pop(folder))
+
+
+def is_active(folder: Path) -> bool:
+    with suppress(OSError), (folder / _FILE).open("rb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return time.time() - os.fstat(file.fileno()).st_mtime < _LONGEST_SECONDS
+    return False
