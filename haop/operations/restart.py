@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
-from haop.cluster import Cluster
-from haop.cluster.feature import planned_stop, prepare_switchover
+from haop.cluster import Cluster, routes
+from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
 from haop.operations import render, sizing, status
@@ -133,3 +133,6 @@ def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None
                 cluster.runtime.start(services[name])
                 wait_until(partial(works, name), deadline=60, pause=0.2, waiting_for=f"{name} to work again")
         engine.await_streaming(frozenset(), _STREAMING_SECONDS)  # commits may wait for one of them
+        # A pooler or an endpoint needs a moment to find the primary. If it does not, the status says why.
+        own = [each for feature in features() for each in feature.routes(cluster) if each.failure.node in names]
+        _ = [*routes.failures(cluster, own)]
