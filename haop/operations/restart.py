@@ -1,13 +1,14 @@
 """`haop restart`: in place, or one node after the other with a switchover."""
 
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 
 from haop.cluster import Cluster, routes
 from haop.cluster.feature import features, planned_stop, prepare_switchover
-from haop.errors import HaopError, NoPrimary, Refused
+from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
+from haop.model.settings import ARCHIVE
 from haop.operations import render, sizing, status
 from haop.project import applied
 from haop.project.audit import audited
@@ -132,7 +133,20 @@ def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None
                 cluster.runtime.create({name: services[name]}, progress.step)
                 cluster.runtime.start(services[name])
                 wait_until(partial(works, name), deadline=60, pause=0.2, waiting_for=f"{name} to work again")
+        _await_service(cluster, names)
         engine.await_streaming(frozenset(), _STREAMING_SECONDS)  # commits may wait for one of them
-        # A pooler or an endpoint needs a moment to find the primary. If it does not, the status says why.
-        own = [each for feature in features() for each in feature.routes(cluster) if each.failure.node in names]
-        _ = [*routes.failures(cluster, own)]
+
+
+def _await_service(cluster: Cluster, names: Sequence[str]) -> None:
+    """An archive, a pooler or an endpoint needs a moment to find the primary. If it does not, the status says why."""
+
+    def is_archiving() -> bool:
+        observed = cluster.engine.observe()
+        sender = observed.sender(ARCHIVE)
+        return not observed.primary or (sender is not None and sender.state == "streaming")
+
+    if any(each.zero_loss for name, each in cluster.project.spec.sidecars.items() if name in names):
+        with suppress(DeadlineExceeded):
+            wait_until(is_archiving, deadline=_STREAMING_SECONDS, pause=0.2, waiting_for="the archive")
+    own = [each for feature in features() for each in feature.routes(cluster) if each.failure.node in names]
+    _ = [*routes.failures(cluster, own)]
