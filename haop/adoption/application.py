@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -52,12 +52,13 @@ def start(project: ComposeProject, name: str) -> None:
     _compose(project, "up", "--detach", "--no-deps", name)
 
 
-def run_beside(override: Override, container: str, private: Path) -> None:
+def run_beside(override: Override, container: str, private: Path, variables: Mapping[str, str] | None = None) -> None:
     """Start a container of the service as it is with the override, under another name, while the old one runs."""
     lines, merged = private / "rehearsal.yaml", private / "secrets" / "rehearsal.json"
     with temporary(lines, override.text):
         found = configuration(_with_files(override, [*existing_files(override.project), str(lines)]), override.service)
     own = {key: value for key, value in found["services"][override.service].items() if key not in _UNIQUE}
+    own["environment"] = {**own["environment"], **(variables or {})}
     found["services"] = {override.service: {**own, "networks": [*own["networks"]]}}  # without addresses and aliases
     with temporary(merged, json.dumps(found)):
         _compose(_with_files(override, [str(merged)]), "run", "--detach", "--name", container, override.service)

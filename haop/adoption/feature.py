@@ -5,6 +5,7 @@
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from haop.cluster import Cluster, access, adopted_volume
 from haop.cluster.feature import Feature
@@ -16,11 +17,12 @@ from haop.system.progress import Progress
 
 class AdoptionFeature(Feature):
     def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
-        if not cluster.project.spec.guests:
+        if not cluster.project.spec.adopted_service:
             return False
-        from haop.adoption import passwords, renamed
+        from haop.adoption import hand_over, passwords, renamed
         from haop.adoption.record import Record
 
+        hand_over.reclaim(cluster, progress)
         state = Record.read(cluster.project.root)
         if not (state and state.override):
             return False
@@ -46,6 +48,17 @@ class AdoptionFeature(Feature):
         with suppress(HaopError):  # a finding names the command
             service.renew(cluster, progress)
 
+    def after_join(self, cluster: Cluster, start: Path) -> None:
+        from haop.adoption import hand_over
+
+        hand_over.join(cluster, start)
+
+    def after_deletion(self, cluster: Cluster) -> None:
+        if cluster.project.spec.guest:
+            from haop.adoption import hand_over
+
+            hand_over.record(cluster.project).write(None)
+
     def follow_passwords(self, cluster: Cluster) -> None:
         from haop.adoption import passwords
 
@@ -69,6 +82,11 @@ class AdoptionFeature(Feature):
                 cause,
                 *(replace(each, hint=None) if "haop up" in (each.hint or "") else each for each in others),
             ]
+        if cluster.project.spec.guest:  # over hosts haop neither sets that password nor looks for it
+            hint = (
+                "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up"
+            )
+            return [replace(each, hint=hint) if each.code == "application-refused" else each for each in findings]
         if cluster.project.spec.guests and "application-refused" in codes:
             from haop.adoption import passwords
 

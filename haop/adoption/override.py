@@ -25,6 +25,10 @@ _EXTENDS = re.compile(r"(?<=extends: \{ file: ).*(?=, service: endpoint)")
 _PROJECT = re.compile(r'(?<=&adopted )"[^"]*"')
 _VOLUMES = re.compile(r'(?<=volumes: )\["haop-empty:.*"\]')
 _NETWORKS = re.compile(r"(?<=networks: \[).*haop-cluster")
+_NETWORK_LINES = re.compile(r"(?m)^( *)(?:# )?((?:networks:(?: \[.*haop-cluster\])?|haop-cluster: .*)\r?)$")
+_FILES_VOLUME = re.compile(rf"(?m)^  {rendering.FILES_VOLUME}: .*\n")
+_EMPTY_VOLUME = re.compile(r"(?m)^  haop-empty: \{\}(\r?\n)")
+_UNDO = re.compile(r"(?<=container back: )(haop move --back; )?")
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _SETS_COMPOSE_FILE = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
@@ -123,15 +127,54 @@ def named_folder(override: Override) -> Path | None:
 
 def rewrite(override: Override, root: Path) -> Override:
     """Let the lines in the file name this folder of haop's project, and the Compose project's present name."""
-    file, folder = Path(override.file).resolve(), os.path.relpath(root, Path(override.project.folder).resolve())
 
     def renamed(text: str) -> str:
-        text = _EXTENDS.sub(lambda _: json.dumps(f"{folder}/stack/endpoint/service.yaml"), text)
-        text = _PROJECT.sub(lambda _: json.dumps(override.project.name), text)
-        return _FOLDER.sub(lambda _: f"cluster of {folder}/{CONFIG}", text)
+        return _PROJECT.sub(lambda _: json.dumps(override.project.name), _naming(text, override, root))
 
-    _replace(file, _LINES.sub(lambda lines: renamed(lines[0].decode()).encode(), file.read_bytes()))
+    put(override, renamed(_written(override)))
     return replace(override, text=renamed(override.text))
+
+
+def converted(override: Override, root: Path, files_volume: str | None) -> str:
+    """The lines that the file has, for the cluster in that folder.
+
+    Over hosts the service needs a volume with its files; the lines about the network of one machine become comments.
+    """
+    text = _FILES_VOLUME.sub("", _naming(_written(override), override, root))
+    text = _NETWORK_LINES.sub(r"\1# \2" if files_volume else r"\1\2", text)
+    text = _UNDO.sub("haop move --back; " if files_volume else "", text)
+    volume = f"  {rendering.FILES_VOLUME}: {{ name: {files_volume}, external: true }}"
+    return _EMPTY_VOLUME.sub(rf"\g<0>{volume}\1", text) if files_volume else text
+
+
+def is_for_hosts(override: Override) -> bool:
+    """Whether the lines in the file are those for a cluster over several hosts."""
+    return bool(_FILES_VOLUME.search(_written(override)))
+
+
+def put(override: Override, text: str) -> None:
+    """Replace the lines that the file has."""
+    file = Path(override.file).resolve()
+    if text != _written(override):
+        _replace(file, _LINES.sub(lambda _: text.encode(), file.read_bytes()))
+
+
+def file_in(folder: Path) -> Path | None:
+    """The Compose file of that folder that has haop's lines."""
+    return next(
+        (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and _LINES.search(file.read_bytes())), None
+    )
+
+
+def _written(override: Override) -> str:
+    found = _LINES.search(Path(override.file).read_bytes())
+    return found[0].decode() if found else ""
+
+
+def _naming(text: str, override: Override, root: Path) -> str:
+    folder = os.path.relpath(root, Path(override.project.folder).resolve())
+    text = _EXTENDS.sub(lambda _: json.dumps(f"{folder}/stack/endpoint/service.yaml"), text)
+    return _FOLDER.sub(lambda _: f"cluster of {folder}/{CONFIG}", text)
 
 
 def for_present_service(override: Override, volume: str) -> Override:

@@ -37,6 +37,11 @@ def plan(cluster: Cluster) -> Record:
     root, spec = cluster.project.root, cluster.project.spec
     if not (state := Record.read(root)):
         raise Refused(f"the cluster in {root} was not made by haop adopt")
+    if (lines := state.override) and override.is_written(lines) and override.is_for_hosts(lines):
+        hint = "first return to this cluster: haop move --back"
+        raise Refused(
+            f"{lines.service} leads to the cluster in {override.named_folder(lines)}, which has newer data", hint=hint
+        )
     if not state.dump:
         _require_same_version(cluster, state)
     else:

@@ -4,11 +4,15 @@ haop passes this text to `python -c`, which works in the container of any releas
 The argument is JSON: the host and port of each service, by name.
 """
 
+import fcntl
 import json
 import os
+import select
 import socket
+import struct
 import subprocess
 import sys
+import termios
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -30,6 +34,19 @@ def round_trip(address: tuple[str, int]) -> float | str:
     except OSError as error:
         return error.strerror or str(error)
     return min(trips)
+
+
+def drops_large_packets(address: tuple[str, int]) -> bool:
+    """Whether a connection opens, but full packets are never acknowledged. The server rejects what it gets."""
+    with suppress(OSError), socket.create_connection(address, TIMEOUT_SECONDS) as connection:
+        connection.sendall(bytes(2 * connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)))
+        deadline = time.monotonic() + 2 * TIMEOUT_SECONDS
+        while time.monotonic() < deadline:
+            (unacknowledged,) = struct.unpack("i", fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(4)))
+            if not unacknowledged or select.select([connection], [], [], 0.05)[0]:
+                return False
+        return True
+    return False
 
 
 def packages() -> dict[str, str]:
@@ -61,7 +78,10 @@ def main() -> None:
     services = json.loads(sys.argv[1])
     with ThreadPoolExecutor(len(services) or 1) as pool:
         reached = dict(zip(services, pool.map(round_trip, map(tuple, services.values())), strict=True))
-    json.dump({"reached": reached, "packages": packages(), "watchdog": watchdog_state()}, sys.stdout)
+        by_host = {services[name][0]: name for name, trip in reversed(reached.items()) if isinstance(trip, float)}
+        dropped = pool.map(drops_large_packets, (tuple(services[name]) for name in by_host.values()))
+        narrow = sorted(host for host, drops in zip(by_host, dropped, strict=True) if drops)
+    json.dump({"reached": reached, "narrow": narrow, "packages": packages(), "watchdog": watchdog_state()}, sys.stdout)
 
 
 if __name__ == "__main__":

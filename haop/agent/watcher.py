@@ -18,13 +18,13 @@ import docker
 import requests
 from docker.models.containers import Container
 
-from haop.agent import fast_failover, reporter, slots
-from haop.agent.etcd import FILES, Document, encoded, session
+from haop.agent import fast_failover, pause_timer, reporter, slots, statistics
+from haop.agent.etcd import FILES, Document, Keys, encoded, session
 
 SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
 UNUSED_BYTES = 16 * 2**20  # a member is defragmented if this much of its file is unused, and more than half of it
-INTERVAL_SECONDS, DEFRAGMENT_SECONDS = 600, 60
+INTERVAL_SECONDS, DEFRAGMENT_SECONDS, LOOK_SECONDS, ANALYSE_AFTER_SECONDS = 600, 60, 5, 30
 
 
 class Settings(TypedDict):
@@ -36,6 +36,7 @@ class Settings(TypedDict):
     key: str  # Patroni's leader key
     report: NotRequired[reporter.Settings]  # only with [notify] or [monitoring]
     slots: NotRequired[slots.Settings]  # only with wal_level = "logical"
+    statistics: NotRequired[statistics.Settings]  # only on the host of a node
     fast_failover: NotRequired[fast_failover.Settings]  # only with that option, on the host of a node
 
 
@@ -178,6 +179,36 @@ def keep_slots_forever(settings: Settings) -> None:
         time.sleep(slots.INTERVAL_SECONDS)
 
 
+def patroni_keys(settings: Settings) -> Keys:
+    return Keys(settings["etcd"], settings["key"].removesuffix("leader"))
+
+
+def end_pauses_forever(settings: Settings) -> None:
+    keys = patroni_keys(settings)
+    while True:
+        try:
+            if pause_timer.resume_if_due(keys):
+                LOG.warning("the pause has ended: Patroni is resumed")
+        except Exception as error:  # noqa: BLE001 - no error may stop the thread
+            LOG.info("pause: %s", error)
+        time.sleep(LOOK_SECONDS)
+
+
+def analyse_forever(settings: Settings) -> None:
+    """Once each time that a node of this host has got the leader key."""
+    keys, done = patroni_keys(settings), None
+    while True:
+        time.sleep(LOOK_SECONDS)
+        try:
+            leader = keys.read("leader").get("leader")
+            if leader and leader != done and leader.value in settings["statistics"]["logins"]:
+                time.sleep(ANALYSE_AFTER_SECONDS)  # first the clients, and the former primary's rewind
+                statistics.restore(settings["statistics"], leader.value)
+            done = leader
+        except Exception as error:  # noqa: BLE001 - no error may stop the thread
+            LOG.info("statistics: %s", error)
+
+
 def main() -> None:
     """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
@@ -185,6 +216,9 @@ def main() -> None:
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     settings: Settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
     Thread(target=defragment_forever, args=(settings,), daemon=True).start()
+    Thread(target=end_pauses_forever, args=(settings,), daemon=True).start()
+    if "statistics" in settings:
+        Thread(target=analyse_forever, args=(settings,), daemon=True).start()
     if "fast_failover" in settings:
         voter = fast_failover.Voter(settings["fast_failover"], settings["project"], settings["etcd"])
         Thread(target=voter.run, daemon=True).start()

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import timedelta
 
 from haop.backup import choice, repository
 from haop.backup.choice import WalRun
@@ -18,16 +19,21 @@ from haop.model.service import State
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project.audit import audited
+from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
+_SAME = timedelta(minutes=10)  # spans of two repositories that differ by less
 
-def health(cluster: Cluster) -> Health:
-    """The backup service's own status, which needs no listing of the files.
+
+def health(cluster: Cluster, name: str | None = None) -> Health:
+    """A backup service's own status, which needs no listing of the files; by default that of the first one that runs.
 
     Raises:
         HaopError: backups are not configured, or the service does not answer.
     """
-    found = repository.parse_health(BackupService.of(cluster).run("health").splitlines())
+    services = BackupService.all_of(cluster)
+    service = next((each for each in services if each.name == name), services[0])
+    found = repository.parse_health(service.run("health").splitlines())
     if Offsite.name in cluster.project.spec.sidecars:
         return found
     return replace(
@@ -36,19 +42,35 @@ def health(cluster: Cluster) -> Health:
 
 
 def contents(cluster: Cluster) -> Repository:
-    """The contents of the repository. Works also while the cluster is down or lost."""
-    service = BackupService.of(cluster, running=False)
-    is_running = cluster.runtime.state(Archive.name).state is State.RUNNING
-    with started(cluster, Archive.name):
-        return service.read(nowait=not is_running)
+    """The contents of the repository that covers the longest time. Works also while the cluster is down or lost."""
+    return _longest(cluster)[1]
 
 
 def former_histories(cluster: Cluster, found: Repository) -> Sequence[Line]:
     """What upgrades have set aside in that repository. Works also while the cluster is down or lost."""
     if not found.former:
         return ()
-    with started(cluster, Archive.name):
-        return BackupService.of(cluster, running=False).former_lines(found)
+    services = BackupService.all_of(cluster, running=False)
+    service = _longest(cluster)[0] if len(services) > 1 else services[0]
+    with started(cluster, service.name):
+        return service.former_lines(found)
+
+
+def _longest(cluster: Cluster) -> tuple[BackupService, Repository]:
+    """That of a replaced host begins late, and a stalled one ends early. Of two equal ones, the first."""
+    found = []
+    for service in BackupService.all_of(cluster, running=False):
+        is_running = cluster.runtime.state(service.name).state is State.RUNNING
+        with started(cluster, service.name):
+            found.append((service, service.read(nowait=not is_running)))
+    now = SYSTEM_CLOCK.now()
+
+    def span(content: Repository) -> float:
+        begin, end = min((each.ended for each in content.backups), default=None), content.last_segment[1] or now
+        return (end - begin) / _SAME if begin else -1
+
+    longest = max(span(content) for _, content in found)
+    return next(each for each in found if span(each[1]) >= longest - 1 and (longest < 0 or each[1].backups))
 
 
 def offsite_contents(cluster: Cluster) -> Sequence[Line]:
@@ -67,18 +89,44 @@ def take(cluster: Cluster, progress: Progress, *, full: bool, unless_restorable:
         Refused: there is no repository, or its service does not run.
         HaopError: the backup failed.
     """
-    service = BackupService.of(cluster)
-    with audited(cluster.project, "backup") as outcome, progress.step("take a backup"):
-        kind = ["first"] if unless_restorable else ["full"] if full else []
-        backup = repository.parse_backup(service.run("take", *kind).splitlines()[-1])
-        outcome.detail = f"{backup.id}, {backup.kibibytes // 1024} MiB"
-    return backup
+    services, taken = BackupService.all_of(cluster), []
+    kind = ["first"] if unless_restorable else ["full"] if full else []
+    with audited(cluster.project, "backup") as outcome:
+        for service in services:
+            with progress.step(f"take a backup{_where(service)}"):
+                taken.append(repository.parse_backup(service.run("take", *kind).splitlines()[-1]))
+        outcome.detail = f"{taken[0].id}, {taken[0].kibibytes // 1024} MiB"
+    return taken[0]
+
+
+def _where(service: BackupService) -> str:
+    return f" on {service.cluster.project.spec.host_of(service.name)}" if service.archive.second_host else ""
 
 
 def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Sequence[str], Sequence[str]]:
     """Read every byte of these backups (default: all) and every WAL record. Returns the IDs and the problems."""
-    service, problems = BackupService.of(cluster, running=False), []
-    with started(cluster, Archive.name):
+    services, verified, problems = BackupService.all_of(cluster, running=False), list[str](), list[str]()
+    for service in services:
+        own = [name for name in ids if _with_backup(services, name) is service]
+        if own or not ids:
+            names, found = _verify(service, own, progress)
+            verified += names
+            problems += [f"{problem}{_where(service)}" for problem in found]
+    return verified, problems
+
+
+def _with_backup(services: Sequence[BackupService], name: str) -> BackupService:
+    """The service whose repository has that backup; the first, if none has it."""
+    for service in services if len(services) > 1 else ():
+        with started(service.cluster, service.name):
+            if any(each.id == name for each in service.read(nowait=True).backups):
+                return service
+    return services[0]
+
+
+def _verify(service: BackupService, ids: Sequence[str], progress: Progress) -> tuple[Sequence[str], Sequence[str]]:
+    problems = []
+    with started(service.cluster, service.name):
         found = service.read(nowait=True)
         if not ids:
             ids = [each.id for each in found.backups]
@@ -153,19 +201,20 @@ def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
     )
 
 
-def prune(service: BackupService, confirm: Callable[[Sequence[str]], None]) -> Sequence[str]:
+def prune(services: Sequence[BackupService], confirm: Callable[[Sequence[str]], None]) -> Sequence[str]:
     """Remove unneeded backups older than `keep`, and the WAL before the remaining ones. Returns the removed IDs."""
-    if expired := service.run("prune", "doomed").split():
+    if expired := [name for service in services for name in service.run("prune", "doomed").split()]:
         confirm(expired)
-    with audited(service.cluster.project, "backup prune") as outcome:
-        removed = service.run("prune").split()
+    with audited(services[0].cluster.project, "backup prune") as outcome:
+        removed = [name for service in services for name in service.run("prune").split()]
         outcome.detail = ", ".join(removed) or "nothing"
     return removed
 
 
-def mark(service: BackupService, name: str, *, kept: bool) -> None:
+def mark(cluster: Cluster, name: str, *, kept: bool) -> None:
     """Exempt a backup from pruning, or lift the exemption."""
-    with audited(service.cluster.project, "backup keep" if kept else "backup unkeep") as outcome:
+    service = _with_backup(BackupService.all_of(cluster), name)
+    with audited(cluster.project, "backup keep" if kept else "backup unkeep") as outcome:
         service.run("keep" if kept else "unkeep", name)
         outcome.detail = name
 
@@ -176,12 +225,13 @@ def restore_point(cluster: Cluster, name: str) -> str:
     Raises:
         NoPrimary: there is no primary.
     """
-    service = BackupService.of(cluster)
+    services = BackupService.all_of(cluster)
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
     with audited(cluster.project, "restore-point") as outcome:
         with connected(primary.endpoint, cluster.accounts.admin) as link:
             lsn = replication.restore_point(link, name)
-        service.run("point", name, str(lsn), str(primary.server.timeline))
+        for service in services:
+            service.run("point", name, str(lsn), str(primary.server.timeline))
         outcome.detail = f"{name} at {lsn}"
     return str(lsn)

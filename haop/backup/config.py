@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
@@ -48,10 +48,12 @@ class Archive(Sidecar):
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
     slots: ClassVar[tuple[str, ...]] = (ARCHIVE,)  # on every node
     logs_as_node: ClassVar[bool] = True
+    has_standbys: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("backup.sh",)
 
     repository: str  # a folder of this machine, best on another disk
     host: str | None = None  # the host that has that folder
+    second_host: str | None = None  # another one, with a repository of its own at that path
     times: tuple[str, ...] = ("03:00",)  # times of day, UTC
     full_seconds: float = 7 * _DAY
     keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
@@ -72,6 +74,7 @@ class Archive(Sidecar):
         made = cls(
             repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
+            second_host=table.matching("second_host", _HOST, "the name of a host"),
             times=table.times_of_day("times", "03:00"),
             full_seconds=table.duration("full_every", 7 * _DAY),
             keep_seconds=None if ambiguous_keep else keep_seconds,
@@ -86,7 +89,17 @@ class Archive(Sidecar):
             raise SpecError(
                 table.key("repository"), "missing; expected the absolute path of a folder, best on another disk"
             )
+        if made.second_host and not table.over_hosts:
+            raise SpecError(table.key("second_host"), 'only with runtime = "hosts"; remove it')
         return made
+
+    def standbys(self, hosts: Sequence[str]) -> Mapping[str, Sidecar]:
+        if not self.second_host:
+            return {}
+        if self.second_host not in hosts:
+            problem = f"expected another host than that of the first repository: {', '.join(hosts) or 'there is none'}"
+            raise SpecError(f"{self.name}.second_host", problem)
+        return {f"{self.name}-{self.second_host}": SecondArchive(**{**asdict(self), "host": self.second_host})}
 
     @property
     def template_values(self) -> Mapping[str, object]:
@@ -127,6 +140,7 @@ class Archive(Sidecar):
                 "HAOP_MINIMUM": str(self.minimum),
                 "HAOP_TRY": f"{self.try_seconds:.0f}",
                 "HAOP_ZERO_LOSS": "yes" if self.zero_loss else "",
+                **({"HAOP_SLOT": self.slots[0]} if self.slots != Archive.slots else {}),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             volume=Volume(target=self.repository, source=self.repository),
@@ -134,6 +148,19 @@ class Archive(Sidecar):
             reaps=True,
             stop_signal="SIGTERM",
         )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SecondArchive(Archive):
+    """It receives the WAL and takes its backups by itself, so it needs nothing of the first one's host."""
+
+    slots: ClassVar[tuple[str, ...]] = (f"{ARCHIVE}_2",)
+    may_have_own_host: ClassVar[bool] = True
+
+
+def archives(sidecars: Mapping[str, Sidecar]) -> dict[str, Archive]:
+    """The services with a repository, by name."""
+    return {name: sidecar for name, sidecar in sidecars.items() if isinstance(sidecar, Archive)}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,13 +1,12 @@
 """The backups' part of the last steps after the data were replaced. Each function is safe to repeat."""
 
 from haop.backup import commands, folder
-from haop.backup.config import Archive, Offsite
+from haop.backup.config import Archive, Offsite, archives
 from haop.backup.service import BackupService, concise_errors
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.model.settings import ARCHIVE
 from haop.postgres import replication
 from haop.project import guard_hold
 from haop.system.progress import NO_PROGRESS, Progress
@@ -24,7 +23,12 @@ def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bo
         HaopError: the repository cannot be used.
     """
     runtime = cluster.runtime
-    services = {name: each for name, each in cluster.services().items() if name in {Archive.name, Offsite.name}}
+    names = {*archives(cluster.project.spec.sidecars), Offsite.name}
+    services = {
+        name: each
+        for name, each in cluster.services().items()
+        if name in names and runtime.state(name).state is not State.UNKNOWN
+    }
     with progress.step(f"start {', '.join(services)} for these data"):
         if is_other_cluster:
             for name in reversed(services):
@@ -51,22 +55,24 @@ def await_archive(cluster: Cluster) -> None:
 
 
 def _receives_wal(cluster: Cluster) -> bool:
-    if cluster.runtime.state(Archive.name).state is not State.RUNNING:
+    services = BackupService.all_of(cluster, running=False)
+    if any(cluster.runtime.state(each.name).state is not State.RUNNING for each in services):
         raise HaopError("the backup service has ended", hint=_SEE_WHY)
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
     with cluster.connected(primary.name) as session:
-        return replication.has_sent(session, ARCHIVE, Lsn(1))
+        return all(replication.has_sent(session, each.archive.slots[0], Lsn(1)) for each in services)
 
 
 def _switch_history(cluster: Cluster) -> None:
     """Another cluster's history is set aside, and one that was set aside for this primary comes back; see former.sh."""
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
-    service, arguments = BackupService.of(cluster, running=False), ("switch", primary.server.system_identifier)
-    with concise_errors():
-        for _ in service.run_isolated(arguments, lambda _: None, node=Archive.name):
-            pass
+    arguments = ("switch", primary.server.system_identifier)
+    for service in BackupService.all_of(cluster, running=False):
+        with concise_errors():
+            for _ in service.run_isolated(arguments, lambda _: None, node=service.name):
+                pass
 
 
 def take_first_backup(cluster: Cluster, progress: Progress) -> None:
@@ -75,5 +81,5 @@ def take_first_backup(cluster: Cluster, progress: Progress) -> None:
     Raises:
         HaopError: the backup service does not run, or the backup failed.
     """
-    if not commands.health(cluster).restorable:
+    if not all(commands.health(cluster, each.name).restorable for each in BackupService.all_of(cluster)):
         commands.take(cluster, progress, full=True, unless_restorable=True)

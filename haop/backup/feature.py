@@ -11,11 +11,12 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from haop.backup.config import DOCKER_DATA, Archive, Offsite
+from haop.backup.config import DOCKER_DATA, Archive, Offsite, archives
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import HaopError
 from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
@@ -55,7 +56,8 @@ class BackupFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         from haop.backup.recovery import discard_staged_copy  # noqa: PLC0415 - see above
 
-        _renew_passwords(cluster, progress)
+        for name in archives(cluster.project.spec.sidecars):
+            _renew_passwords(cluster, name, progress)
         discard_staged_copy(cluster, progress)
 
     def after_replacement(
@@ -84,9 +86,8 @@ class BackupFeature(Feature):
         if not (replaced and Task.ARCHIVE in replaced.tasks):
             return findings
         hint = failure.hint if (failure := replaced.failures.get(Task.ARCHIVE)) else "haop up"
-        return [
-            replace(each, hint=hint) if each.node in self.late_sidecars and each.hint else each for each in findings
-        ]
+        late = {*self.late_sidecars, *archives(cluster.project.spec.sidecars)}
+        return [replace(each, hint=hint) if each.node in late and each.hint else each for each in findings]
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         from haop.backup import commands  # noqa: PLC0415 - see above
@@ -94,49 +95,70 @@ class BackupFeature(Feature):
         return commands.keep_findings(cluster.project.spec)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-        """The problems of the repository, if `haop.toml` names one and its service runs."""
-        archive = cluster.project.spec.sidecars.get(Archive.name)
-        if not isinstance(archive, Archive) or cluster.runtime.state(Archive.name).state is not State.RUNNING:
-            return
-        from haop.backup import commands  # noqa: PLC0415 - see above
+        """The problems of each repository whose service runs."""
+        spec = cluster.project.spec
+        found = archives(spec.sidecars)
+        if len(found) == 1 and len(spec.hosts.machines) > 1 and Offsite.name not in spec.sidecars:
+            host = spec.host_of(Archive.name)
+            other = next(each.name for each in spec.hosts.machines if each.name != host)
+            yield Finding(
+                code="backup-one-host",
+                severity=Severity.INFO,
+                node=Archive.name,
+                message=f"all backups would be lost with {host}; create their folder on another host, and name that "
+                f'under [backup]: second_host = "{other}"',
+            )
+        for name, archive in found.items():
+            if cluster.runtime.state(name).state is State.RUNNING:
+                yield from (_of_service(spec, name, each) for each in _findings(cluster, status, name, archive))
 
-        if _shares_disk(cluster, archive.repository):
-            yield Finding(
-                code="backup-disk",
-                severity=Severity.INFO if archive.accept_same_disk else Severity.WARNING,
-                node=Archive.name,
-                message=f"the backups are on the disk of the database: if it fails, both are gone "
-                f"({archive.repository})",
-                hint=None
-                if archive.accept_same_disk
-                else (
-                    "choose a folder on another disk (backup.repository in haop.toml), or accept it: "
-                    "accept_same_disk = true under [backup]"
-                ),
-            )
-        try:
-            found = commands.health(cluster)
-        except HaopError as error:
-            yield Finding(
-                code="backup-unknown",
-                severity=Severity.WARNING,
-                node=Archive.name,
-                message=f"the state of the backups is unknown: {error.message}",
-                hint="haop logs",
-            )
-            raise  # the other findings of backups are unknown, not over
-        yield from assess(
-            found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times)
+
+def _of_service(spec: ClusterSpec, name: str, finding: Finding) -> Finding:
+    """With two repositories, say which one."""
+    if finding.node != Archive.name or len(archives(spec.sidecars)) == 1:
+        return finding
+    hint = finding.hint and finding.hint.replace("--node backup", f"--node {name}")
+    return replace(finding, node=name, message=f"on {spec.host_of(name)}: {finding.message}", hint=hint)
+
+
+def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archive) -> Iterator[Finding]:
+    from haop.backup import commands  # noqa: PLC0415 - see above
+
+    if _shares_disk(cluster, name, archive.repository):
+        is_accepted = archive.accept_same_disk or bool(archive.second_host)
+        risk = "this copy is gone, too" if archive.second_host else "both are gone"
+        yield Finding(
+            code="backup-disk",
+            severity=Severity.INFO if is_accepted else Severity.WARNING,
+            node=Archive.name,
+            message=f"the backups are on the disk of the database: if it fails, {risk} ({archive.repository})",
+            hint=None
+            if is_accepted
+            else (
+                "choose a folder on another disk (backup.repository in haop.toml), or accept it: "
+                "accept_same_disk = true under [backup]"
+            ),
         )
+    try:
+        found = commands.health(cluster, name)
+    except HaopError as error:
+        yield Finding(
+            code="backup-unknown",
+            severity=Severity.WARNING,
+            node=Archive.name,
+            message=f"the state of the backups is unknown: {error.message}",
+            hint="haop logs",
+        )
+        raise  # the other findings of backups are unknown, not over
+    yield from assess(found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times))
 
 
 FEATURE = BackupFeature()
 
 
-def _renew_passwords(cluster: Cluster, progress: Progress) -> None:
+def _renew_passwords(cluster: Cluster, name: str, progress: Progress) -> None:
     """Renew the container's copy: the servers refuse old passwords at once, and its restart may be declined."""
-    spec, name = cluster.project.spec, Archive.name
-    if name not in spec.sidecars or not spec.deployment.in_containers:
+    if not cluster.deployment.in_containers:
         return
     try:
         cluster.runtime.containers(name).execute(name, "sh", "/etc/haop/backup.sh", "passwords", user="root")
@@ -146,14 +168,14 @@ def _renew_passwords(cluster: Cluster, progress: Progress) -> None:
                 note(f"failed: {error.message}; if they have changed: haop restart {name}")
 
 
-def _shares_disk(cluster: Cluster, repository: str) -> bool:
+def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
     """Whether the repository is on the same device as a node's data."""
     spec, runtime = cluster.project.spec, cluster.runtime
     if not spec.hosts:
         return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.state)
-    here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(Archive.name)]
+    here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(service)]
     with suppress(HaopError):  # a container may be stopped
-        wanted = {Archive.name: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}
+        wanted = {service: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}
         devices = [runtime.containers(name).execute(name, "stat", "-c", "%d", path) for name, path in wanted.items()]
         return len(devices) == 2 and devices[0] == devices[1]
     return False

@@ -5,7 +5,7 @@ import shlex
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
-from haop.backup.config import A_FOLDER, DOCKER_DATA, FOLDER, Archive
+from haop.backup.config import A_FOLDER, DOCKER_DATA, FOLDER, Archive, archives
 from haop.cluster import Cluster
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.sections import layout
@@ -72,21 +72,23 @@ def require_mounted(cluster: Cluster) -> None:
     Raises:
         Refused: it is empty or missing.
     """
-    archive = cluster.project.spec.sidecars.get(Archive.name)
-    if isinstance(archive, Archive) and not _is_repository(cluster, archive):
-        hint = "mount its disk; to do without backups, remove [backup] from haop.toml; then: haop up"
-        raise Refused(f"{archive.repository} is not the cluster's backup repository: it has no {_MARK}", hint=hint)
+    for name, archive in archives(cluster.project.spec.sidecars).items():
+        if not _is_repository(cluster, name):
+            hint = "mount its disk; to do without backups, remove [backup] from haop.toml; then: haop up"
+            where = f" on {cluster.project.spec.host_of(name)}" if archive.second_host else ""
+            raise Refused(
+                f"{archive.repository}{where} is not the cluster's backup repository: it has no {_MARK}", hint=hint
+            )
 
 
-def _is_repository(cluster: Cluster, archive: Archive) -> bool:
-    folder = Path(archive.repository)
+def _is_repository(cluster: Cluster, name: str) -> bool:
+    """Whether the folder of that service has been one; over hosts, true without its container."""
+    folder = Path(archives(cluster.project.spec.sidecars)[name].repository)
     if not cluster.project.spec.hosts:
         return has_backups(folder) or _has(folder, _SWITCHING, if_denied=False)
-    containers = cluster.runtime.containers(Archive.name)
-    paths = (PurePosixPath(folder, name) for name in (_MARK, _SWITCHING))
-    return not containers.inspect(Archive.name) or any(
-        containers.files.read(Archive.name, each) is not None for each in paths
-    )
+    containers = cluster.runtime.containers(name)
+    paths = (PurePosixPath(folder, file) for file in (_MARK, _SWITCHING))
+    return not containers.inspect(name) or any(containers.files.read(name, each) is not None for each in paths)
 
 
 def require_data(cluster: Cluster) -> None:
@@ -154,8 +156,9 @@ def check_on_host(cluster: Cluster) -> None:
     with suppress(HostUnreachable):
         if any(cluster.runtime.containers(name).files.read(name, path) for name, path in version_files.items()):
             return
-        if cluster.runtime.containers(Archive.name).files.read(Archive.name, PurePosixPath(archive.repository, _MARK)):
-            raise _lost_cluster_error(archive)
+        for name in archives(spec.sidecars):
+            if cluster.runtime.containers(name).files.read(name, PurePosixPath(archive.repository, _MARK)):
+                raise _lost_cluster_error(archive)
 
 
 def _lost_cluster_error(archive: Archive) -> Refused:

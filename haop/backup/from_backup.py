@@ -8,11 +8,11 @@ from datetime import datetime
 
 from haop.backup import choice, folder, former, repository
 from haop.backup.choice import Target
-from haop.backup.config import Archive, Offsite
+from haop.backup.config import Offsite, archives
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Backup, History, Line, Repository, local_time
 from haop.backup.restore import require_hosts, restorable, restore_node
-from haop.backup.service import BackupService, OffsiteStore
+from haop.backup.service import BackupService, OffsiteStore, started
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
@@ -236,14 +236,18 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
         Refused: a node has data, another cluster uses the repository, or the target cannot be reached.
     """
     spec = cluster.project.spec
-    service = BackupService.of(cluster, running=False)
+    services = BackupService.all_of(cluster, running=False)
     declared.check(cluster)
     _require_empty(cluster)
     folder.check(cluster, restoring=True)
     cluster.runtime.check(cluster.settings())
-    node = restore_node(cluster, spec.nodes[0].name)
+    services = [each for each in services if each.has_node] or services
+    restore_node(services[0], spec.nodes[0].name)  # it refuses before anything is created
     render.write(cluster.project, cluster.stack())
     cluster.runtime.create(cluster.services(), progress.step)
+    with _services_stopped_on_error(cluster):
+        service = _best(services, request.target)
+    node = restore_node(service, spec.nodes[0].name)
     with _services_stopped_on_error(cluster), audited(cluster.project, "restore", node=node) as outcome:
         cluster.runtime.start(service.service)
         found = service.read(nowait=True)
@@ -262,6 +266,24 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
         replacement.begin(cluster.project, "up --from-backup", are_older=True)
         restorable(cluster).activate_restored_data(node, node)
     return recovery, origin
+
+
+def _best(services: Sequence[BackupService], target: Target) -> BackupService:
+    """Of the repositories that have a backup for the target, the one with the latest WAL."""
+    if len(services) == 1:
+        return services[0]
+
+    def rank(service: BackupService) -> tuple[bool, int, Lsn, float]:
+        with started(service.cluster, service.name):
+            found = service.read(nowait=True)
+        try:
+            has_target = bool(choice.route(found, target, SYSTEM_CLOCK.now()).backups)
+        except Refused:
+            has_target = False
+        end, written = found.last_segment
+        return has_target, found.highest, end, written.timestamp() if written else 0.0
+
+    return max(services, key=rank)
 
 
 def note_of_new_cluster(recovery: Recovery) -> str:
@@ -285,7 +307,7 @@ def _services_stopped_on_error(cluster: Cluster) -> Iterator[None]:
     """Stop the services on error, and on entry: the backup service may hold the lost cluster's lock."""
 
     def stop() -> None:
-        for name in (Offsite.name, Archive.name):
+        for name in (Offsite.name, *archives(cluster.project.spec.sidecars)):
             if name in cluster.project.spec.sidecars:
                 cluster.runtime.stop(name)
 

@@ -67,7 +67,22 @@ class Recovery:
         Raises:
             Refused: the target cannot be reached; the hint says what can be restored.
         """
-        service = BackupService.of(cluster)
+        refusals = []
+        services = BackupService.all_of(cluster)
+        # One that reaches the target is better than one that loses something on the way.
+        for may_lose in dict.fromkeys((accept_loss and len(services) == 1, accept_loss)):
+            for service in sorted(services, key=lambda each: not each.has_node):
+                try:
+                    recovery = cls._of_service(service, target, progress, accept_loss=may_lose)
+                except Refused as error:
+                    refusals.append(error)
+                else:
+                    recovery.accept_loss = accept_loss
+                    return recovery
+        raise refusals[0]
+
+    @classmethod
+    def _of_service(cls, service: BackupService, target: Target, progress: Progress, *, accept_loss: bool) -> Self:
         with progress.step("read the WAL"):
             for _ in range(_ATTEMPTS):
                 found = service.read()
@@ -224,7 +239,8 @@ def discard_staged_copy(cluster: Cluster, progress: Progress) -> None:
     node = record.read_text(encoding="utf-8") if record.exists() else ""
     if Archive.name in cluster.project.spec.sidecars and node in cluster.services():
         with progress.step("clean up after the restore"):
-            _discard(BackupService.of(cluster, running=False), node)
+            spec, services = cluster.project.spec, BackupService.all_of(cluster, running=False)
+            _discard(min(services, key=lambda each: spec.host_of(each.name) != spec.host_of(node)), node)
     record.unlink(missing_ok=True)
 
 

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 from haop.backup import repository
 from haop.backup.choice import Target, route
-from haop.backup.config import Archive
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.cluster.feature import prepare_replacement
 from haop.engines.base import Restorable
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.config import limits
 from haop.model.service import State
 from haop.operations import declared, status, up
 from haop.postgres import replication
@@ -53,7 +53,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
     BackupService.of(cluster, running=False)
     declared.check(cluster)
     up.require_startable(cluster)
-    require_hosts(cluster)
+    require_hosts(cluster, despite_lost=True)
     cluster.runtime.check_image()
     if not (primary := cluster.engine.observe().primary):
         hint = (
@@ -61,28 +61,36 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
             "takes the same targets"
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
-    node = restore_node(cluster, primary.name)
-    return Plan(Recovery.of_running(cluster, target, progress, accept_loss=accept_loss), node)
+    recovery = Recovery.of_running(cluster, target, progress, accept_loss=accept_loss)
+    return Plan(recovery, restore_node(recovery.service, primary.name))
 
 
-def require_hosts(cluster: Cluster) -> None:
-    """Refuse while the state of a node is unknown: the node could keep running with its old data."""
-    for node in cluster.project.spec.nodes:
-        if (found := cluster.runtime.state(node.name)).state is State.UNKNOWN:
-            hint = "if it is gone for good, remove its node from haop.toml, then: haop up --prune"
-            raise Refused(f"the state of {node.name} is unknown: {found.remark}", hint=hint)
+def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:
+    """Refuse while the state of a node is unknown: the node could keep running with its old data.
+
+    With `despite_lost`, except for nodes that the engine has lost, too. Returns these.
+    """
+    states = {node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}
+    unknown = [name for name, found in states.items() if found.state is State.UNKNOWN]
+    for name in unknown:
+        if not (despite_lost and restorable(cluster).has_lost(name)):
+            wait = "if its machine has just failed, repeat the command in half a minute; " if despite_lost else ""
+            hint = f"{wait}if it is gone for good, remove its node from haop.toml, then: haop up --prune"
+            raise Refused(f"the state of {name} is unknown: {states[name].remark}", hint=hint)
+    return unknown
 
 
-def restore_node(cluster: Cluster, primary: str) -> str:
-    """The node that gets the restored data: the primary, or with several hosts a node on the backup host.
+def restore_node(service: BackupService, primary: str) -> str:
+    """The node that gets the restored data: the primary, or with several hosts a node on the repository's host.
 
     Raises:
-        Refused: the backup host has no node.
+        Refused: that host has no node.
     """
+    cluster = service.cluster
     spec = cluster.project.spec
     if not spec.hosts:
         return primary
-    host = spec.host_of(Archive.name)
+    host = spec.host_of(service.name)
     if not (here := [node.name for node in spec.nodes if node.host == host]):
         hint = "copy their folder to a host with a node, and name it in haop.toml: backup.host; then haop up"
         raise Refused(f"the backups are on {host}, which has no node that could begin with them", hint=hint)
@@ -117,10 +125,14 @@ class ClusterRestore:
             outcome.detail = recovery.choice.summary
             with guard_hold.hold(cluster.project, "restore"):
                 primary = cluster.engine.observe().primary
-                if not primary or restore_node(cluster, primary.name) != node or primary.server.timeline > highest:
+                if (
+                    not primary
+                    or restore_node(recovery.service, primary.name) != node
+                    or primary.server.timeline > highest
+                ):
                     hint = "repeat the command once there is a primary: haop status"
                     raise Refused("another node is the primary now; nothing was changed", hint=hint)
-                require_hosts(cluster)
+                lost = require_hosts(cluster, despite_lost=True)
                 prepare_replacement(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
                     self._replacing_since = SYSTEM_CLOCK.now()
@@ -130,8 +142,15 @@ class ClusterRestore:
                 # The history file has the time at which the copy was ready, but the old data were in use until now.
                 with suppress(HaopError):  # the disk may be full
                     since = recovery.choice.commit or recovery.choice.backup.ended
-                    recovery.service.run("undone", f"{since.timestamp():.6f}", str(before.timeline))
-                return up.up(cluster, progress, consent)
+                    for service in BackupService.all_of(cluster):
+                        service.run("undone", f"{since.timestamp():.6f}", str(before.timeline))
+                assessment = up.up(cluster, progress, consent)
+                if (now := assessment.status.primary) and now.name in lost:
+                    raise HaopError(
+                        f"{now.name} has returned meanwhile with the old data, and is the primary",
+                        hint="repeat the command",
+                    )
+                return assessment
 
     @property
     def interrupted(self) -> str:
@@ -176,7 +195,7 @@ def plan_seed(cluster: Cluster) -> str:
         Refused: no backup can be restored.
     """
     if cluster.project.spec.hosts:
-        raise Refused("Patroni copies a running node, not a backup", hint="leave out --from-backup")
+        raise Refused(limits.SEED.reason, hint=limits.SEED.instead)
     newest = route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now()).backups[0]
     return f"the copy is that of backup {newest.id}, and the primary sends only what is newer"
 

@@ -8,10 +8,11 @@ from typing import Self
 
 from haop.backup import repository
 from haop.backup.choice import Scan
-from haop.backup.config import Archive, Offsite
+from haop.backup.config import Archive, Offsite, archives
 from haop.backup.repository import Line, Repository
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.model.health import SILENT_HOST
 from haop.model.service import Service, State
 from haop.operations import render
 from haop.system.progress import NO_PROGRESS
@@ -32,18 +33,42 @@ class BackupService:
 
     @classmethod
     def of(cls, cluster: Cluster, *, running: bool = True) -> Self:
-        """The service configured in `haop.toml`. With `running`, it must be running.
+        """The first of `all_of`."""
+        return cls.all_of(cluster, running=running)[0]
+
+    @classmethod
+    def all_of(cls, cluster: Cluster, *, running: bool = True) -> list[Self]:
+        """The services of `haop.toml` that run; without `running`, those whose host answers. At least one.
 
         Raises:
-            Refused: backups are not configured, or the service is not running.
+            Refused: backups are not configured, or no service is running.
         """
-        archive = cluster.project.spec.sidecars.get(Archive.name)
-        if not isinstance(archive, Archive):
+        if not (found := archives(cluster.project.spec.sidecars)):
             hint = 'add to haop.toml: [backup] and repository = "/mnt/backups/shop"; then: haop up'
             raise Refused("this cluster has no backups", hint=hint)
-        if running and cluster.runtime.state(Archive.name).state is not State.RUNNING:
-            raise Refused("the backup service is not running", hint="haop up; if it ends again: haop logs")
-        return cls(cluster, archive, cluster.services()[Archive.name])
+        names = [*found]
+        if running or len(names) > 1:
+            states = {name: cluster.runtime.state(name).state for name in names}
+            names = [
+                name
+                for name in names
+                if states[name] is State.RUNNING or (not running and states[name] is not State.UNKNOWN)
+            ]
+            if running and not names:
+                hint = SILENT_HOST if {*states.values()} == {State.UNKNOWN} else "haop up; if it ends again: haop logs"
+                raise Refused("the backup service is not running", hint=hint)
+        services = cluster.services()
+        return [cls(cluster, found[name], services[name]) for name in names or found]
+
+    @property
+    def name(self) -> str:
+        return self.service.name
+
+    @property
+    def has_node(self) -> bool:
+        """Whether the repository is on a machine with a node."""
+        spec = self.cluster.project.spec
+        return not spec.hosts or any(node.host == spec.host_of(self.name) for node in spec.nodes)
 
     def displaced(self, writer: str) -> Self:
         """The same service, for the files that another cluster wrote to the repository."""

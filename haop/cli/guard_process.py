@@ -18,6 +18,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.guard import own_container, process
 from haop.guard.loop import Guard
+from haop.model.config import limits
 from haop.project import applied, placement
 from haop.system import priority, privileges
 
@@ -33,7 +34,7 @@ def watch(found: project.Project) -> None:
     """
     cluster = Cluster.of(found)
     if cluster.engine.guard_operations is None:
-        raise Refused("no guard runs here: Patroni fails over by itself", hint="haop status")
+        raise Refused(limits.GUARD.reason, hint=limits.GUARD.instead)
     is_service = own_container.is_service(found)
     form = "UTC [%(process)d] %(levelname)s:  haop: " if is_service else ""  # what `haop logs` reads
     logging.basicConfig(format=f"%(asctime)s.%(msecs)03d {form}%(message)s", datefmt="%Y-%m-%d %H:%M:%S")

@@ -94,6 +94,8 @@ class Cluster:
                 Endpoint(node.name, 5432) if service_network else self.runtime.endpoint(node.name)
                 for node in spec.nodes
             ),
+            voters=tuple(Endpoint(spec.hosts.host(name).address, spec.hosts.etcd_port) for name in spec.hosts.voters),
+            tunnels=spec.hosts.tunnels,
             own_network=service_network,
             image=node_image(spec),
             max_connections=max_connections(spec.parameters),
@@ -105,7 +107,8 @@ class Cluster:
             tls=self.project.tls,
             certify=partial(_certificate, self.project.tls),
         )
-        return replace(spec.sidecars[name].service(surroundings), name=name)
+        sidecar = spec.guest if spec.guest and name == spec.guest.name else spec.sidecars[name]
+        return replace(sidecar.service(surroundings), name=name)
 
     def connected(self, node: str) -> AbstractContextManager[BoundedConnection]:
         """A superuser session on a node. The caller must not change session settings: see `Sessions`."""
@@ -121,6 +124,10 @@ class Cluster:
         common = dict(self._common())
         if not self.deployment.has_guard:
             del common["node.sh"]  # the engine starts its servers
+        if guest := self.project.spec.guest:
+            from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
+
+            common |= rendering.guest(self.project.spec, self.sidecar(guest.name))
         return {**common, **runtime_files}
 
     def _common(self) -> Mapping[str, str]:

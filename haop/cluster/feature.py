@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from pathlib import Path
 from typing import ClassVar
 
 from haop.cluster import Cluster
@@ -104,6 +105,9 @@ class Feature:
     def acknowledge(self, project: Project) -> Iterable[str]:
         """Forget the losses that the feature reports. Returns what was lost."""
         return ()
+
+    def after_join(self, cluster: Cluster, start: Path) -> None:
+        """`haop join`, run in the folder `start`, has made this machine an operator of a cluster over hosts."""
 
     def after_deletion(self, cluster: Cluster) -> None:
         """Remove the feature's records of the data that `haop down --volumes` has deleted."""

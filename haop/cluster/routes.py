@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError
@@ -10,6 +11,9 @@ from haop.model.service import Endpoint
 from haop.model.text import one_line, shortened
 from haop.postgres.connection import connected
 from haop.system.waiting import wait_until
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
 
 # Its commit is flushed, and waits for the synchronous standbys, as any other does.
 _WRITE = "SELECT pg_catalog.pg_logical_emit_message(true, 'haop', 'a write of the application')"
@@ -24,6 +28,7 @@ class Route:
     address: Endpoint  # with the port 0: the one that the container's HAOP_PORT names
     failure: Finding  # its message is continued by the reason
     inside: str | None = None  # the service from whose container it is reached; None: from this machine
+    engine: "Containers | None" = None  # that has the container, if the runtime does not place it
     pooled: bool = False
 
 
@@ -60,7 +65,7 @@ def _write(cluster: Cluster, route: Route) -> None:
         return
     from haop.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-    containers = cluster.runtime.containers(route.inside)
+    containers = route.engine or cluster.runtime.containers(route.inside)
     if not (found := containers.inspect(route.inside)) or not found["State"]["Running"]:
         raise HaopError(f"{route.inside} does not run")
     variables = {"PGHOST": route.address.host, "PGPORT": str(route.address.port or ""), "PGUSER": login.user}

@@ -109,6 +109,16 @@ def pull(image: str, engine: str | None, report: Callable[[str], None]) -> None:
     watch(("docker", "pull", image), report, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
 
 
+def send(image: str, engine: str, report: Callable[[str], None]) -> None:
+    """Copy an image of the default engine to another one.
+
+    Raises:
+        CommandFailed: with the last lines of its output.
+    """
+    copy = 'docker save "$1" | DOCKER_CONTEXT= DOCKER_HOST="$2" docker load'
+    watch(("sh", "-c", copy, "sh", image, engine), report, environment=_environment())
+
+
 def build(image: str, folder: Path, arguments: Mapping[str, str], report: Callable[[str], None]) -> None:
     """Build an image before a Compose file names it.
 

@@ -273,3 +273,9 @@ def run_inside(
         waiting_for=f"{argv[0]} to finish",
     )
     return ExecResult(result["ExitCode"], output[1].decode(errors="replace"), output[2].decode(errors="replace"))
+
+
+def architecture(client: APIClient) -> str:
+    """The processor architecture of the engine's machine, such as amd64."""
+    with translate_errors("ask Docker for its version"):
+        return str(client.version()["Arch"])

@@ -95,6 +95,7 @@ def probe_network(containers: Containers, service: str, targets: Mapping[str, tu
     return HostFacts(
         round_trips={name: trip for name, trip in reached.items() if isinstance(trip, float)},
         closed={name: why for name, why in reached.items() if isinstance(why, str)},
+        narrow=tuple(result["narrow"]),
         packages=result["packages"],
         watchdog=result["watchdog"],
     )

@@ -286,6 +286,26 @@ def read_volume(containers: Containers, volume: str, path: str) -> bytes | None:
             client.remove_container(container, force=True, v=True)
 
 
+def write_volume(containers: Containers, image: str, volume: str, archives: Sequence[bytes]) -> None:
+    """Unpack tar archives in a volume, which is created if it is missing. The container for that is never started."""
+    client = containers.client
+    with translate_errors(f"write the volume {volume}"):
+        settings = client.create_host_config(binds=[f"{volume}:/volume"], network_mode="none")
+        any_image = image if containers.has_image(image) else client.images(quiet=True)[0]
+        container = client.create_container(any_image, entrypoint=["none"], host_config=settings)["Id"]
+        try:
+            for archive in archives:
+                client.put_archive(container, "/volume", archive)
+        finally:
+            client.remove_container(container, force=True, v=True)
+
+
+def remove_volume(containers: Containers, volume: str) -> None:
+    """Remove a volume, unless it is missing or in use."""
+    with translate_errors(f"remove the volume {volume}"), suppress(APIError):
+        containers.client.remove_volume(volume)
+
+
 def ensure_folder(containers: Containers, image: str, path: str) -> set[str]:
     """The names in a folder of Docker's machine. Docker creates a missing one, because it is the source of a mount."""
     listing = run_isolated(

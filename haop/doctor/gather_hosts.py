@@ -136,7 +136,8 @@ def _script(spec: ClusterSpec, host: HostSpec, members: Collection[str], ssh: in
     own = {port for ports in ports_on(host, hosts_spec, spec.nodes).values() for port in ports}
     servers = {node.port for node in spec.nodes if node.host == host.name}
     endpoint = hosts_spec.endpoint if hosts_spec.endpoint and hosts_spec.endpoint.listen == EVERY_ADDRESS else None
-    public = set(endpoint.ports if endpoint else ())
+    public = set(endpoint.ports if endpoint and not endpoint.service else ())
+    for_containers = own if spec.adopted_service else servers  # the endpoint in it asks etcd and Patroni
     lines = [
         'iifname "lo" accept',
         f'tcp dport {ssh} accept comment "ssh"',
@@ -144,9 +145,9 @@ def _script(spec: ClusterSpec, host: HostSpec, members: Collection[str], ssh: in
         *_accept_rules(servers, _ANY_NETWORK if hosts_spec.allow is None else hosts_spec.allow, "clients"),
         *_accept_rules(public, endpoint.allow if endpoint else (), "clients of the endpoint"),
         *(
-            f'iifname "{bridge}" tcp dport {_set(servers)} accept comment "containers"'
+            f'iifname "{bridge}" tcp dport {_set(for_containers)} accept comment "containers"'
             for bridge in ("docker0", "br-*")
-            if servers
+            if for_containers
         ),
         *([f"tcp dport {_set(own | public)} drop"] if own | public else []),
     ]

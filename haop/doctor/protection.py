@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TypeAlias
 
-from haop.backup.config import Archive, Offsite
+from haop.backup.config import Archive, Offsite, archives
 from haop.doctor.facts import ALERT, Facts
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import NOT_EXAMINED, Gap, Severity
@@ -118,7 +118,8 @@ def _boot(facts: Facts) -> Iterator[Obstacle]:
 def _backups(facts: Facts) -> Iterator[Obstacle]:
     if Archive.name not in facts.spec.sidecars:
         yield "there are no backups", "set repository under [backup] in haop.toml, then: haop up"
-    yield from _problems_of(facts, Archive.name, but=("backup-disk", "backup-anew"))
+    for name in archives(facts.spec.sidecars):
+        yield from _problems_of(facts, name, but=("backup-disk", "backup-anew"))
     if isinstance(health := facts.protection.backups, Gap):
         yield f"the backups cannot be examined: {health.why}", "haop backup list"
     elif not health.restorable:

@@ -125,7 +125,8 @@ class DrillRun:
         if not assessment.status.standbys:
             raise NoPrimary("drill not started: there is no standby to promote", hint="add a node to haop.toml")
         wanted = "endpoint" if self.drill.through_endpoint else self.options.route
-        self.route = workload.choose(self.cluster, "direct" if self.drill.through_network else wanted)
+        wanted = "direct" if self.drill.through_network else wanted
+        self.route = workload.choose(self.cluster, wanted, assessment.status.primary.name)
         preflight.require_idle(self.cluster, assessment.status.primary.name)
         preflight.require_connections(self.cluster, assessment.status.primary.name, self.options.load.connections)
         self.codes_before = {each.code for each in assessment.findings if each.severity is not Severity.INFO}

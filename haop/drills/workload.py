@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -19,8 +19,10 @@ import psycopg
 from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.ledger import PACE_SECONDS, TRANSACTION_PACE_SECONDS, Ledger, Log, Outcome, lists_of
+from haop.endpoint import running
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
+from haop.model.config.endpoint import LOOPBACK
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, open_connection, reason
@@ -56,24 +58,43 @@ class Route:
 DIRECT = Route()
 
 
-def choose(cluster: Cluster, wanted: str | None) -> Route:
+def choose(cluster: Cluster, wanted: str | None, target: str) -> Route:
     """The route of that name; without a name, the endpoint if this machine can reach one.
+
+    Over several hosts it is not the endpoint on the host of `target`, the node that the drill harms.
 
     Raises:
         Refused: the endpoint was requested, but cannot be used.
     """
     spec = cluster.project.spec
-    if wanted != "direct" and (writes := _address(cluster, PrimaryEndpoint.name)):
-        return Route(writes, _address(cluster, ReplicaEndpoint.name))
+    if wanted != "direct" and (route := _over_hosts(cluster, target) if spec.hosts else _on_this_machine(cluster)):
+        return route
     if wanted != "endpoint":
         return DIRECT
-    if spec.hosts:
-        raise Refused("over several hosts, drills connect directly to the nodes", hint="omit --route")
     if not spec.endpoint:
         raise Refused(
             "this cluster has no endpoint", hint="omit --route; or add [endpoint] to haop.toml, then: haop up"
         )
     raise Refused("the endpoint cannot be reached from this machine", hint="haop status; or use --route direct")
+
+
+def _on_this_machine(cluster: Cluster) -> Route | None:
+    writes = _address(cluster, PrimaryEndpoint.name)
+    return Route(writes, _address(cluster, ReplicaEndpoint.name)) if writes else None
+
+
+def _over_hosts(cluster: Cluster, target: str) -> Route | None:
+    """Through ssh: an endpoint may admit only the clients of its own host."""
+    from haop.runtimes.hosts import ssh  # noqa: PLC0415 - only needed over hosts
+
+    spec = cluster.project.spec
+    names = [each.name for each in running.find(cluster) if not each.place]
+    if not (spec.endpoint and names):
+        return None
+    host = spec.hosts.host(spec.host_of(min(names, key=lambda name: spec.host_of(name) == spec.host_of(target))))
+    with suppress(HaopError):
+        return Route(*(Endpoint(LOOPBACK, ssh.local_port(host, port)) for port in spec.endpoint.ports))
+    return None
 
 
 def _address(cluster: Cluster, name: str) -> Endpoint | None:

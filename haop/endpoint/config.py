@@ -1,7 +1,12 @@
-"""The endpoint's services and addresses. One machine runs two HAProxys: `db` and `db-replica` use the same port."""
+"""The endpoint's services and addresses.
 
+One machine runs two of them, because `db` and `db-replica` use the same port. Over several hosts each host has one with
+both ports, unless the endpoint is a service of the application's Compose project.
+"""
+
+from base64 import b64encode
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
@@ -17,6 +22,7 @@ from haop.model.config.endpoint import (
     WAIT_SECONDS,
     ProxySpec,
 )
+from haop.model.config.hosts import PROXY, REST_PORT_OFFSET, TUNNEL_PORT_OFFSET
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
@@ -25,6 +31,8 @@ from haop.system.files import built, shipped, sources
 
 INNER_PORT = 5432
 _USER = "65534"  # templates/endpoint/container.sh has it, too
+_HOST_USER = "99"  # the container of an earlier release must be able to read its files until it is replaced
+_SOURCES = ("endpoint/endpoint.sh.j2", "endpoint/follow.lua.j2")
 _QUEUED_CONNECTIONS = 2000  # queued connections beyond a server's max_connections
 
 __all__ = ["WAIT_SECONDS", "address", "is_published"]
@@ -56,6 +64,10 @@ class PrimaryEndpoint(Sidecar):
         return cls.of(endpoint) if endpoint else None
 
     @classmethod
+    def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
+        return cls.of(endpoint) if endpoint.service and cls is PrimaryEndpoint else None
+
+    @classmethod
     def of(cls, settings: ProxySpec) -> Self:
         return cls(settings=settings, port=settings.port)
 
@@ -74,6 +86,8 @@ class PrimaryEndpoint(Sidecar):
         secrets |= {"ca.crt": context.authority} if context.authority else {}
         if self.guest_of:
             secrets |= {"passfile": _passfile(context), "stop_with_stack": "yes\n" * self.settings.stop_with_stack}
+        secrets |= _secrets_over_hosts(context)
+        has_own_network = context.own_network or bool(self.guest_of)
         dockerfile = shipped("compose") / "endpoint" / "Dockerfile"
         bind_addresses = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
         return Service(
@@ -96,14 +110,15 @@ class PrimaryEndpoint(Sidecar):
                 "HAOP_SECRETS": "/run/secrets",
                 "HAOP_BINDIR": "",
                 "HAOP_LEADS_TO": self.leads_to,
-                "HAOP_BIND": EVERY_ADDRESS if context.own_network else " ".join(dict.fromkeys(bind_addresses)),
-                "HAOP_PORT": str(INNER_PORT if context.own_network else self.port),
+                "HAOP_BIND": EVERY_ADDRESS if has_own_network else " ".join(dict.fromkeys(bind_addresses)),
+                "HAOP_PORT": str(INNER_PORT if has_own_network else self.port),
                 "HAOP_ALLOW": " ".join(self.settings.allow),
                 "HAOP_CONNECTIONS": str(_QUEUED_CONNECTIONS * (2 + context.max_connections // _QUEUED_CONNECTIONS)),
                 "HAOP_WAIT": str(WAIT_SECONDS),
                 "HAOP_MONITOR_USER": context.secrets["MONITOR_USER"],
                 # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
-                "HAOP_SCRIPT": built("endpoint", *sources("endpoint/endpoint.sh.j2", "endpoint/follow.lua.j2")),
+                "HAOP_SCRIPT": built("endpoint", *sources(*_SOURCES)),
+                **_environment_over_hosts(context),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
         )
@@ -128,7 +143,42 @@ class ReplicaEndpoint(PrimaryEndpoint):
         """None: an adopted application uses only the primary's endpoint."""
 
 
-SIDECARS = (PrimaryEndpoint, ReplicaEndpoint)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HostEndpoint(PrimaryEndpoint):
+    """Both routes, on one of several hosts."""
+
+    name: ClassVar[str] = PROXY.rstrip("-")
+    table: ClassVar[str] = TABLE
+    runtimes: ClassVar[tuple[str, ...]] = ("hosts",)
+    per_host: ClassVar[bool] = True
+
+    host: str | None = None
+
+    @classmethod
+    def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
+        return None if endpoint.service else cls.of(endpoint)
+
+    def on(self, host: str) -> Self:
+        return replace(self, host=host)
+
+    @property
+    def ports(self) -> int:
+        """None of its own: `check_ports` knows those of the table."""
+        return 0
+
+    def service(self, context: SidecarContext) -> Service:
+        made = PrimaryEndpoint.service(self, context)
+        replica = {"HAOP_REPLICA_PORT": str(self.settings.replica_port)} if self.settings.replica_port else {}
+        return replace(made, user=_HOST_USER, environment={**made.environment, **replica, "HAOP_ON_HOST": "yes"})
+
+
+SIDECARS = (PrimaryEndpoint, ReplicaEndpoint, HostEndpoint)
+
+
+def to_primary(spec: ClusterSpec) -> list[str]:
+    """The sidecars that lead to the primary."""
+    endpoints = {name: each for name, each in spec.sidecars.items() if isinstance(each, PrimaryEndpoint)}
+    return [name for name, each in endpoints.items() if each.leads_to == "primary"]
 
 
 def is_published(spec: ClusterSpec) -> bool:
@@ -146,7 +196,7 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
         raise Refused(
             "this cluster has no endpoint", hint=f"add to haop.toml: [endpoint] and port = {PORT}; then: haop up"
         )
-    if network and spec.deployment.has_service_network:
+    if network and (spec.deployment.has_service_network or (endpoint.service and not read)):
         return Endpoint(REPLICA_NAME if read else endpoint.service or PRIMARY_NAME, INNER_PORT)
     if port := endpoint.replica_port if read else endpoint.port:
         return Endpoint(endpoint.client_address, port)
@@ -155,6 +205,29 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
         hint = f"publish a port of {endpoint.service} in your Compose file, and set it under [endpoint] in haop.toml"
     other = "; for containers: --from network" if spec.deployment.has_service_network else ""
     raise Refused(f"the endpoint has no port{' for reads' if read else ''} on this machine", hint=hint + other)
+
+
+def _secrets_over_hosts(context: SidecarContext) -> dict[str, str]:
+    """For etcd, Patroni and the tunnels."""
+    if not context.voters:
+        return {}
+    return {
+        "voters": "".join(f"{voter.host} {voter.port}\n" for voter in context.voters),
+        "client.pem": "".join((context.tls / name).read_text(encoding="utf-8") for name in ("haop.crt", "haop.key")),
+    }
+
+
+def _environment_over_hosts(context: SidecarContext) -> dict[str, str]:
+    if not context.voters:
+        return {}
+    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
+
+    return {
+        "HAOP_LEADER_KEY": b64encode(f"/haop/{context.cluster}/leader".encode()).decode(),
+        "HAOP_REST_OFFSET": str(REST_PORT_OFFSET),
+        "HAOP_CA_UNTIL": certificates.last_year(context.authority),  # HAProxy reads it only at its start
+        **({"HAOP_TUNNEL_OFFSET": str(TUNNEL_PORT_OFFSET)} if context.tunnels else {}),
+    }
 
 
 def _passfile(context: SidecarContext) -> str:

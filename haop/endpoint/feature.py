@@ -3,21 +3,21 @@
 The endpoint finds the primary by itself; the hooks only spare its clients errors.
 """
 
-import logging
 import shutil
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.cluster.routes import Route
-from haop.endpoint import findings
-from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint
+from haop.endpoint import findings, running
+from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
 from haop.engines.base import EventCallback, Promotion
-from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.errors import DeadlineExceeded, Refused
 from haop.model.config.endpoint import LOOPBACK
-from haop.model.config.hosts import PROXY
 from haop.model.finding import Finding, Severity
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
@@ -25,7 +25,9 @@ from haop.runtimes.local.processes import port_holder
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
-_LOG = logging.getLogger(__name__)
+if TYPE_CHECKING:
+    from haop.runtimes.hosts.runtime import HostsRuntime
+
 _HOLD_SECONDS = 10  # then clients resume, even if haop has died
 _READY_SECONDS = 10.0
 
@@ -52,14 +54,23 @@ class EndpointFeature(Feature):
                 hint = "stop it, or set another port under [endpoint] in haop.toml"
                 raise Refused(f"port {port} of {name} is in use by {holder}", hint=hint)
 
+    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        provide_service(cluster)
+
+    def after_join(self, cluster: Cluster, start: Path) -> None:
+        provide_service(cluster, only_here=True)
+
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Wait until the endpoint leads to the primary, also on an older timeline after a reinstatement."""
-        if not _is_running(cluster, PrimaryEndpoint.name):
+        if not (endpoints := running.find(cluster)):
             return
         _accept_older_timeline(cluster)
         with suppress(DeadlineExceeded):  # then `haop status` says why
             wait_until(
-                lambda: not findings.problem(cluster), deadline=_READY_SECONDS, pause=0.1, waiting_for="the endpoint"
+                lambda: not any(running.on_each(endpoints, findings.problem)),
+                deadline=_READY_SECONDS,
+                pause=0.1,
+                waiting_for="the endpoint",
             )
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
@@ -77,11 +88,14 @@ class EndpointFeature(Feature):
             message="the application cannot write through the endpoint",
             hint="repair it: haop up; see why: haop logs",
         )
-        address = Endpoint(endpoint.client_address, endpoint.port)
         if spec.hosts:
-            running = {spec.host_of(node.name): node.name for node in cluster.engine.observe().reachable}
-            for host, node in running.items():
-                yield Route(address=address, failure=replace(failure, node=f"{PROXY}{host}"), inside=node)
+            for each in to_primary(spec):
+                if cluster.runtime.state(each).state is not State.UNKNOWN:
+                    yield Route(
+                        address=Endpoint(LOOPBACK, endpoint.port), failure=replace(failure, node=each), inside=each
+                    )
+            for containers in _hosts(cluster).guests.running().values() if spec.guest else ():
+                yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name, engine=containers)
         elif spec.deployment.in_containers and (spec.guests or not endpoint.port or endpoint.listen != LOOPBACK):
             yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name)
         else:
@@ -90,7 +104,7 @@ class EndpointFeature(Feature):
     def stop(self, cluster: Cluster) -> bool:
         """An adopted service must not wait for the guard: the command stops the nodes."""
         if cluster.project.spec.guests:
-            _run_command(cluster, PrimaryEndpoint.name, "stopped", "the cluster is being stopped")
+            running.tell(cluster, "stopped", "the cluster is being stopped")
         return False
 
     def forget_timelines(self, cluster: Cluster) -> None:
@@ -108,35 +122,36 @@ class EndpointFeature(Feature):
 
         def on_event(event: str, node: str) -> None:
             if event == "stopping":
-                _run_command(cluster, PrimaryEndpoint.name, "hold", str(_HOLD_SECONDS))
+                running.tell(cluster, "hold", str(_HOLD_SECONDS))
             note(event, node)
 
         try:
             yield on_event
         except BaseException:  # the primary may not have been stopped
-            _run_command(cluster, PrimaryEndpoint.name, "resume")
+            running.tell(cluster, "resume")
             raise
 
 
 FEATURE = EndpointFeature()
 
 
+def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
+    """Over hosts: write the files of the application's service; see `Guests.provide`."""
+    if guest := cluster.project.spec.guest:
+        _hosts(cluster).guests.provide(cluster.sidecar(guest.name), only_here=only_here)
+
+
+def _hosts(cluster: Cluster) -> "HostsRuntime":
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
+
+    assert isinstance(cluster.runtime, HostsRuntime)
+    return cluster.runtime
+
+
 def _accept_older_timeline(cluster: Cluster) -> None:
     """Let the endpoints accept a primary on an older timeline. Call only if there is just one primary."""
-    for name in (PrimaryEndpoint.name, ReplicaEndpoint.name):
-        _run_command(cluster, name, "forget")
-
-
-def _is_running(cluster: Cluster, name: str) -> bool:
-    return name in cluster.project.spec.sidecars and cluster.runtime.state(name).state is State.RUNNING
-
-
-def _run_command(cluster: Cluster, name: str, *arguments: str) -> None:
-    try:
-        if _is_running(cluster, name):
-            cluster.runtime.run_script(cluster.sidecar(name), *arguments)
-    except HaopError as error:
-        _LOG.debug("%s %s: %s", name, arguments[0], error.message)
+    if not cluster.project.spec.hosts:  # there they follow the leader key
+        running.tell(cluster, "forget", for_reads=True)
 
 
 class EndpointSupervisor:

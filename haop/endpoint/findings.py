@@ -5,11 +5,13 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 
 from haop.cluster import Cluster
+from haop.endpoint import running
 from haop.endpoint.config import PrimaryEndpoint
+from haop.endpoint.running import Running
 from haop.errors import HaopError
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.finding import Finding, Severity
-from haop.model.service import Endpoint, State
+from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
 from haop.postgres.connection import connected
@@ -26,40 +28,49 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Report an endpoint that is broken, outdated or restarted, and applications that write to a standby."""
     if not status.primary:
         return
-    name = PrimaryEndpoint.name
-    if name in cluster.project.spec.sidecars and cluster.runtime.state(name).state is State.RUNNING:
-        if why := None if _serves_application(cluster) else problem(cluster):
-            yield Finding(
-                code="endpoint-refused",
-                severity=Severity.ERROR,
-                node=name,
-                message=f"the endpoint does not lead to the primary: {why}",
-                hint=f"repair it: haop up; see why: haop logs --node {name}",
-            )
-        if (service := cluster.project.spec.sidecars[name].guest_of) and not why and _is_outdated(cluster):
-            yield Finding(
-                code="restart-needed",
-                severity=Severity.INFO,
-                message=f"not yet in effect: the settings or the script of the endpoint, which runs as {service}",
-                hint=f"haop up; then in the folder of your Compose file: docker compose up --detach {service}",
-            )
-        if at := _last_restart(cluster, name):
-            yield Finding(
-                code="endpoint-restarted",
-                severity=Severity.INFO,
-                node=name,
-                message=f"the endpoint died {elapsed(at, SYSTEM_CLOCK.now())} ago, and was started again: "
-                "its clients were disconnected",
-            )
+    endpoints = running.find(cluster)
+    is_served = bool(endpoints) and _serves_application(cluster)
+    problems = [None] * len(endpoints) if is_served else running.on_each(endpoints, problem)
+    for endpoint, why in zip(endpoints, problems, strict=True):
+        yield from _of_endpoint(cluster, endpoint, why)
     for standby in status.standbys:
         with suppress(HaopError):  # its host may have stopped answering
             yield from _writes_to(cluster, standby.name)
 
 
-def problem(cluster: Cluster) -> str | None:
-    """Why the running endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
+def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterator[Finding]:
+    name, service = endpoint.name, cluster.project.spec.adopted_service
+    where = f" on {endpoint.place}" if endpoint.place else ""
+    if why:
+        log = f"docker compose logs {service}{where}" if endpoint.place else f"haop logs --node {name}"
+        yield Finding(
+            code="endpoint-refused",
+            severity=Severity.ERROR,
+            node=name,
+            message=f"the endpoint{where} does not lead to the primary: {why}",
+            hint=f"repair it: haop up; see why: {log}",
+        )
+    elif service and _is_outdated(cluster, endpoint):
+        yield Finding(
+            code="restart-needed",
+            severity=Severity.INFO,
+            message=f"not yet in effect: the settings or the script of the endpoint, which runs as {service}{where}",
+            hint=f"haop up; then in the folder of your Compose file{where}: docker compose up --detach {service}",
+        )
+    if not endpoint.place and (at := _last_restart(cluster, name)):
+        yield Finding(
+            code="endpoint-restarted",
+            severity=Severity.INFO,
+            node=name,
+            message=f"the endpoint died {elapsed(at, SYSTEM_CLOCK.now())} ago, and was started again: "
+            "its clients were disconnected",
+        )
+
+
+def problem(endpoint: Running) -> str | None:
+    """Why the endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
     try:
-        in_recovery = cluster.runtime.run_script(cluster.sidecar(PrimaryEndpoint.name), "check")
+        in_recovery = endpoint.run("check")
     except HaopError as error:
         return one_line(error.message.rpartition("failed: ")[2])
     return "it leads to a standby" if in_recovery.strip() != "f" else None
@@ -68,19 +79,19 @@ def problem(cluster: Cluster) -> str | None:
 def _serves_application(cluster: Cluster) -> bool:
     """Whether a login at its port on this machine reaches a primary. Several times as fast as `problem`."""
     endpoint = cluster.project.spec.endpoint
-    if not (endpoint and endpoint.port and endpoint.listen in {LOOPBACK, EVERY_ADDRESS}):
+    if cluster.project.spec.hosts or not (endpoint and endpoint.port and endpoint.listen in {LOOPBACK, EVERY_ADDRESS}):
         return False
     with suppress(HaopError), connected(Endpoint(LOOPBACK, endpoint.port), cluster.accounts.application) as session:
         return session.execute("SELECT pg_catalog.pg_is_in_recovery()").fetchone() == (False,)
     return False
 
 
-def _is_outdated(cluster: Cluster) -> bool:
+def _is_outdated(cluster: Cluster, endpoint: Running) -> bool:
     """Whether the endpoint's container, which haop does not create, has old settings or an old script."""
     service = cluster.sidecar(PrimaryEndpoint.name)
-    wanted = f"{service.environment['HAOP_SCRIPT']} {service.environment['HAOP_ALLOW']}"
+    wanted = " ".join(service.environment.get(name, "") for name in ("HAOP_SCRIPT", "HAOP_ALLOW", "HAOP_CA_UNTIL"))
     with suppress(HaopError):
-        return cluster.runtime.run_script(service, "settings").split() != wanted.split()
+        return endpoint.run("settings").split() != wanted.split()
     return False
 
 

@@ -130,8 +130,8 @@ class Engine(Protocol):
             Refused: another command holds the lock.
         """
 
-    def pause(self, *, on: bool) -> None:
-        """Pause or resume the engine's own automatic failover.
+    def pause(self, *, on: bool, seconds: float | None = None) -> None:
+        """Pause or resume the engine's own automatic failover. With `seconds`, the pause ends by itself.
 
         Raises:
             Refused: the engine has no automatic failover; the guard provides it.
@@ -226,6 +226,9 @@ class Restorable(Protocol):
         Returns:
             The node and the path of the primary's previous data directory; None if the log of `node` will name it.
         """
+
+    def has_lost(self, node: str) -> bool:
+        """Whether a node whose state is unknown takes no part in the cluster, so that a restore can do without it."""
 
 
 @runtime_checkable

@@ -74,8 +74,14 @@ def request(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping
 
 def read(members: Sequence[Endpoint], tls: Path, key: str) -> dict[str, Any] | None:
     """The JSON document with that key; None if there is none."""
+    text = get(members, tls, key)
+    return None if text is None else dict(json.loads(text))
+
+
+def get(members: Sequence[Endpoint], tls: Path, key: str) -> str | None:
+    """The value of a key; None if there is none."""
     found = request(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")
-    return dict(json.loads(b64decode(found[0]["value"]))) if found else None
+    return b64decode(found[0].get("value", "")).decode() if found else None
 
 
 def read_prefix(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
@@ -92,9 +98,17 @@ def write(members: Sequence[Endpoint], tls: Path, key: str, document: Mapping[st
     put(members, tls, key, json.dumps(document))
 
 
-def put(members: Sequence[Endpoint], tls: Path, key: str, text: str) -> None:
-    """Set the value of a key."""
-    request(members, tls, "kv/put", {"key": _base64(key), "value": _base64(text)})
+def put(members: Sequence[Endpoint], tls: Path, key: str, text: str, *, seconds: int | None = None) -> None:
+    """Set the value of a key; with `seconds`, etcd deletes it after that time."""
+    lease = {"lease": request(members, tls, "lease/grant", {"TTL": seconds})["ID"]} if seconds else {}
+    request(members, tls, "kv/put", {"key": _base64(key), "value": _base64(text), **lease})
+
+
+def put_if(members: Sequence[Endpoint], tls: Path, key: str, text: str, condition: tuple[str, str]) -> bool:
+    """Set the value of a key if the key `condition[0]` has the value `condition[1]`. Returns whether it had."""
+    same = {"key": _base64(condition[0]), "target": "VALUE", "result": "EQUAL", "value": _base64(condition[1])}
+    write = {"request_put": {"key": _base64(key), "value": _base64(text)}}
+    return bool(request(members, tls, "kv/txn", {"compare": [same], "success": [write]}).get("succeeded"))
 
 
 def delete(members: Sequence[Endpoint], tls: Path, key: str) -> None:
@@ -102,12 +116,14 @@ def delete(members: Sequence[Endpoint], tls: Path, key: str) -> None:
     request(members, tls, "kv/deleterange", {"key": _base64(key)})
 
 
-def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: int) -> None:
-    """Create a key with a lease of `seconds`, unless the key exists."""
+def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: int, *, renew: bool = False) -> None:
+    """Create a key with a lease of `seconds`, unless the key exists. With `renew`, also if it has that text."""
     lease = request(members, tls, "lease/grant", {"TTL": seconds})["ID"]
     free = {"key": _base64(key), "target": "VERSION", "result": "EQUAL", "version": 0}
+    own = {"key": _base64(key), "target": "VALUE", "result": "EQUAL", "value": _base64(text)}
     write = {"request_put": {"key": _base64(key), "value": _base64(text), "lease": lease}}
-    request(members, tls, "kv/txn", {"compare": [free], "success": [write]})
+    otherwise = [{"request_txn": {"compare": [own], "success": [write]}}] if renew else []
+    request(members, tls, "kv/txn", {"compare": [free], "success": [write], "failure": otherwise})
 
 
 def release(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:

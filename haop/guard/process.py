@@ -18,6 +18,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.guard import own_container, service
 from haop.guard.config import STOP_SECONDS
+from haop.model.config import limits
 from haop.project import CONFIG, ENV, Project, guard_hold, locks
 from haop.system import package, pids, state_file
 from haop.system.clock import moment
@@ -304,7 +305,7 @@ def stop(project: Project) -> GuardProcess | None:
 def require_guard(project: Project) -> None:
     """Raise `Refused` if the deployment has no guard."""
     if not project.spec.deployment.has_guard:
-        raise Refused("no guard runs here: Patroni fails over by itself, also after a reboot", hint="haop status")
+        raise Refused(limits.GUARD.reason, hint=limits.GUARD.instead)
 
 
 def argv(project: Project) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
     def endpoint(node: str) -> Endpoint:
         return Endpoint(spec.hosts.host(spec.host_of(node)).address, spec.node(node).port)
 
-    login = Login(user="postgres", password=secrets.postgres_password, ca=Path("/etc/haop/ca.crt"))
+    login = Login(user=secrets.admin_user, password=secrets.admin_password, ca=Path("/etc/haop/ca.crt"))
     return {"slots": keeper_settings(spec, secrets, login, endpoint)}
 
 

@@ -85,9 +85,9 @@ def apply_to_patroni_config(settings: str, admitted: Admitted, hosts_spec: Hosts
     """The text of a `patroni.yml`, with these entries in place of earlier ones."""
     document = json.loads(settings)
     server = document["postgresql"]
-    server["pg_hba"] = [line for line in server["pg_hba"] if not line.endswith(_MARKER_COMMENT)] + hba_lines(
-        admitted, hosts_spec
-    )
+    lines = [line for line in server["pg_hba"] if not line.endswith(_MARKER_COMMENT)] + hba_lines(admitted, hosts_spec)
+    # The first line that matches decides, and an admitted address needs no certificate.
+    server["pg_hba"] = sorted(lines, key=lambda line: "clientcert" in line)
     return json.dumps(document, indent=1)
 
 

@@ -227,6 +227,7 @@ class HostFacts:
     round_trips: Mapping[str, float]  # round-trip seconds, by service and port on other hosts ("db2:5432")
     closed: Mapping[str, str]  # the connection error, by unreachable service and port
     packages: Mapping[str, str]  # the packages in its image, with their versions
+    narrow: tuple[str, ...] = ()  # the addresses of the hosts that get none of its large packets
     watchdog: str = "missing"  # or read-only, other (no watchdog), idle, armed
 
 

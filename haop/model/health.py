@@ -27,6 +27,12 @@ class Health(StrEnum):
     TWO_PRIMARIES = "two primaries"
 
 
+SILENT_HOST = (
+    "check its host; it may be running there. If the host is lost: write a new machine into its table of haop.toml, "
+    "then: haop up --prune"
+)
+
+
 def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
     """Every difference between the servers and `haop.toml`."""
     findings = [
@@ -276,7 +282,7 @@ def _unreachable(node: Unreachable) -> Finding:
         case service if service.state is State.RUNNING:
             hint = f"read its log: haop logs --node {node.name}"
         case service:
-            hint = "check its host; it may be running there" if service.state is State.UNKNOWN else "haop up"
+            hint = SILENT_HOST if service.state is State.UNKNOWN else "haop up"
     return Finding(
         code="fenced" if node.service.fenced else "unreachable",
         severity=Severity.ERROR,
@@ -447,7 +453,9 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
                 f"haop logs --node {name}" if spec.sidecars[name].logs_as_node else f"docker logs {spec.name}-{name}-1"
             )
             hint = f"see why it stopped: {log}; start it: haop up"
-            if guest := spec.sidecars[name].guest_of:
+            if service.state is State.UNKNOWN:
+                hint = SILENT_HOST
+            elif guest := spec.sidecars[name].guest_of:
                 hint = f"in your folder: docker compose up --detach {guest}; if that fails: haop adopt {guest}"
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own

@@ -100,6 +100,7 @@ ALERTS = (
     GUARD_ABSENT,
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour", _codes("guard-paused")),
     FAILOVER,
+    Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer", _codes("host-silent")),
     NOT_STREAMING,
     Alert("HaopReplicationLag", "warning", 2 * _MINUTE, "{{ $labels.node }} lags behind", _codes("lagging")),
     Alert(
@@ -150,7 +151,7 @@ ALERTS = (
         "critical",
         90,
         "The application cannot write through the endpoint",
-        (Selector("endpoint-refused"), Selector("addon-down", node="endpoint")),
+        (Selector("endpoint-refused"), Selector("addon-down", node="endpoint|proxy-.*")),
     ),
     Alert("HaopEndpointRestarted", "warning", 0, "The endpoint died, and was restarted", _codes("endpoint-restarted")),
     Alert(

@@ -50,7 +50,7 @@ def obstacle(cluster: Cluster) -> str | None:
             return "the guard is not running"
         if not process.is_current(cluster.project, guard):
             return "the guard runs with an older haop.toml, .env or haop"
-    if not (name := service_name(cluster.project.spec)):
+    if not (name := stored.notifier(cluster)):
         return None
     if cluster.runtime.state(name).state is not State.RUNNING:
         return f"the service {name} is not running"
@@ -88,7 +88,7 @@ def send_test(cluster: Cluster) -> Mapping[str, bool]:
             waiting_for="the test message",
         )
     except DeadlineExceeded as error:
-        name = service_name(cluster.project.spec)
+        name = stored.notifier(cluster)
         hint = f"see why: haop logs --node {name}" if name else f"see why in {process.log_hint(cluster.project)}"
         raise DeadlineExceeded(f"the notifier has not sent the test within {_TEST_SECONDS:.0f} s", hint=hint) from error
     return sent.receivers

@@ -2,13 +2,13 @@
 
 import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
 from haop.guard.config import image, time_scale
-from haop.model.authentication import EXPORTER, admin_of, derived_password
+from haop.model.authentication import ADMIN_KEY, EXPORTER, admin_of, derived_password
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec
@@ -24,6 +24,7 @@ INSTALL_APPRISE = "pipx inject haop apprise (without pipx: pip install apprise)"
 USER = "9090"  # that of compose/monitoring/Dockerfile
 # What `haop status` needs of `.env` and `.haop/tls`. The container gets no other password, nor the authority's key.
 _KEYS = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER", "POSTGRES_PASSWORD", "DATABASE_PASSWORD")
+_STANDBYS = 2  # as many hosts as five can lose
 CLIENT_FILES = ("ca.crt", "haop.crt", "haop.key")
 
 
@@ -35,6 +36,7 @@ class Notify(Sidecar):
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
     needs_guard_service: ClassVar[bool] = True
     may_have_own_host: ClassVar[bool] = True
+    has_standbys: ClassVar[bool] = True
     serves_clients: ClassVar[bool] = False
     scrapes: ClassVar[bool] = True
     keeps_data: ClassVar[bool] = True
@@ -53,6 +55,10 @@ class Notify(Sidecar):
         made = cls(host=table.text("host", None))
         table.close()
         return made
+
+    def standbys(self, hosts: Sequence[str]) -> Mapping[str, Sidecar]:
+        """Notifiers without Prometheus; see `election.py`."""
+        return {f"{Notify.name}-{host}": Notify(host=host) for host in hosts[:_STANDBYS]}
 
     def service(self, context: SidecarContext) -> Service:
         nodes = (f"{name}={place}" for name, place in zip(context.nodes, context.endpoints, strict=True))
@@ -91,6 +97,8 @@ class Notify(Sidecar):
                 "heartbeat": context.secrets.get(HEARTBEAT, ""),
                 "haop.toml": context.config.read_text(encoding="utf-8-sig"),
                 "env.json": json.dumps({key: context.secrets[key] for key in _KEYS}),
+                "admin": context.secrets.get(ADMIN_KEY, ""),
+                "name": f"{self.name} {self.host or ''}",
             }
         return files
 
@@ -126,7 +134,12 @@ SIDECARS = (Monitoring, Notify)
 
 def service_name(spec: ClusterSpec) -> str | None:
     """The container that sends the notifications; None if there is none."""
-    return next((name for name, sidecar in spec.sidecars.items() if isinstance(sidecar, Notify)), None)
+    return next(iter(notifiers(spec)), None)
+
+
+def notifiers(spec: ClusterSpec) -> list[str]:
+    """That container, and over several hosts its standbys."""
+    return [name for name, sidecar in spec.sidecars.items() if isinstance(sidecar, Notify)]
 
 
 def addresses_digest(urls: Iterable[str]) -> str:

@@ -17,7 +17,7 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.monitoring import alerts, delivery, planned_stop, server
@@ -27,6 +27,9 @@ from haop.monitoring.observation import Observation
 from haop.system import programs
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
+
+if TYPE_CHECKING:
+    from haop.monitoring.election import Election
 
 _LOG = logging.getLogger(__name__)
 _SECRETS, _STATE = Path("/run/secrets"), Path("/data/haop")
@@ -82,7 +85,7 @@ def main() -> None:
     logging.basicConfig(stream=sys.stdout, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     _STATE.mkdir(mode=0o700, exist_ok=True)
     urls, since = _secret("addresses").split(), SYSTEM_CLOCK.now() - _STARTING
-    notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since)
+    notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since, _election())
     source = _source(notifier.can_alert)
     (_TEMPORARY / "addresses").write_text(addresses_digest(urls), encoding="utf-8")
     start_supervised(partial(delivery.send_heartbeats, _secret("heartbeat"), notifier.can_alert))
@@ -114,6 +117,14 @@ def _source(can_alert: Callable[[], bool]) -> _Source:
     from haop.monitoring import hosts  # noqa: PLC0415 - loads Docker's and Patroni's clients
 
     return server.Pages(hosts.sampler(_SECRETS, _STATE))
+
+
+def _election() -> "Election | None":
+    if _SOCKET.parent.is_dir():
+        return None
+    from haop.monitoring import hosts  # noqa: PLC0415 - see above
+
+    return hosts.election(_SECRETS)
 
 
 def _secret(name: str) -> str:

@@ -26,7 +26,7 @@ _START_SECONDS = 20.0
 class MonitoringFeature(Feature):
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
         """Stop an orphaned notifier: without metrics it would send an alert."""
-        for name in {Monitoring.name, Notify.name} & {*orphans}:
+        for name in {Monitoring.name, Notify.name} & {*orphans}:  # the engine removes its standbys
             cluster.runtime.stop(name)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:

@@ -5,10 +5,12 @@ what a command asks them, the watcher of each host stores in etcd (`haop.agent.r
 """
 
 import json
+import socket
 import threading
 import time
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -20,24 +22,34 @@ from haop.docker import examination
 from haop.errors import ConnectionFailed, HaopError, HostUnreachable
 from haop.etcd import client
 from haop.features import sidecar_kinds
-from haop.model.config.hosts import WATCHER
+from haop.model.authentication import ADMIN_KEY
+from haop.model.config.hosts import WATCHER, HostSpec, ports_on
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
+from haop.model.health import SILENT_HOST
 from haop.model.service import DiskFacts, LogLine, Service, ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.monitoring.config import CLIENT_FILES
+from haop.monitoring.election import Election
 from haop.monitoring.notifier import start_supervised
-from haop.monitoring.snapshot import Sampler
+from haop.monitoring.snapshot import Sampler, Snapshot
 from haop.monitoring.watcher import DISK, reports_prefix
 from haop.operations.status import Assessment
 from haop.postgres import log
 from haop.postgres.accounts import Accounts
 from haop.project import Event, Project, Secrets, audit
 from haop.runtimes.compose import logs
+from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.clock import scaled
 
-_CACHED_SECONDS, _STALE_SECONDS = 1.0, 90.0
+_CACHED_SECONDS, _STALE_SECONDS, _CONNECT_SECONDS = 1.0, 90.0, 1.5
+
+
+class _NoGuests(Guests):
+    def running(self) -> dict[str, Any]:
+        """No watcher reports the containers of the application."""
+        return {}
 
 
 class ReportedRuntime(HostsRuntime):
@@ -45,6 +57,7 @@ class ReportedRuntime(HostsRuntime):
 
     def __init__(self, project: Project) -> None:
         super().__init__(project, "")
+        self.guests = _NoGuests(project, {})
         self._lock = threading.Lock()
         self._read_at = -_CACHED_SECONDS
         # For each host: its report, and when it changed. By this machine's clock, because the hosts' may differ.
@@ -86,7 +99,15 @@ class ReportedRuntime(HostsRuntime):
         raise HaopError("the monitoring container has no access to Docker")
 
     def findings(self, status: ClusterStatus) -> Iterator[Finding]:
-        """Watchers that do not report although their host works."""
+        """Silent hosts, and watchers that do not report although their host works."""
+        for each in self.silent_hosts():
+            yield Finding(
+                code="host-silent",
+                severity=Severity.ERROR,
+                node=each.name,
+                message=f"the host {each.name} ({each.address}) does not answer",
+                hint=SILENT_HOST,
+            )
         silent = (node.name for node in status.reachable if not self._has_report(node.name))
         for host in dict.fromkeys(map(self._spec.host_of, silent)):
             yield Finding(
@@ -96,6 +117,21 @@ class ReportedRuntime(HostsRuntime):
                 message=f"the watcher of {host} does not report: the disks and services of that host are not monitored",
                 hint="haop up",
             )
+
+    def silent_hosts(self) -> list[HostSpec]:
+        hosts = self._hosts.machines
+        with ThreadPoolExecutor(thread_name_prefix="host") as pool:
+            return [host for host, answers in zip(hosts, pool.map(self._answers, hosts), strict=True) if not answers]
+
+    def _answers(self, host: HostSpec) -> bool:
+        """A refusal is an answer, too. A host without a port of the cluster has only its watcher's reports."""
+        if not (ports := [*ports_on(host, self._hosts, self._spec.nodes).values()]):
+            return host.name not in self._reports or self._has_report(f"{WATCHER}{host.name}")
+        try:
+            socket.create_connection((host.address, ports[0][0]), _CONNECT_SECONDS).close()
+        except OSError as error:
+            return isinstance(error, ConnectionRefusedError)
+        return True
 
     def _has_report(self, service: str) -> bool:
         with suppress(HostUnreachable):
@@ -132,13 +168,23 @@ class ReportedRuntime(HostsRuntime):
 class _ReportedCluster(Cluster):
     def services(self) -> Mapping[str, Service]:
         """Only their names: the real ones need the authority's key and every password."""
-        return {name: Service(name=name, port=0, listens_on=0) for name in self.project.spec.sidecars}
+        return {name: self.sidecar(name) for name in self.project.spec.sidecars}
+
+    def sidecar(self, name: str) -> Service:
+        return Service(name=name, port=0, listens_on=0)
 
 
 class _HostsSampler(Sampler):
     def __init__(self, cluster: Cluster, runtime: ReportedRuntime) -> None:
         super().__init__(cluster)
         self._runtime = runtime
+        self._silent: list[HostSpec] = []
+
+    def snapshot(self) -> Snapshot:
+        """The loss of a host without a node changes no role, and must not wait for the next refresh."""
+        if (silent := self._runtime.silent_hosts()) != self._silent:
+            self._silent, self._is_outdated = silent, True
+        return super().snapshot()
 
     def assessment(self) -> Assessment:
         found = super().assessment()
@@ -168,22 +214,33 @@ def _explained(spec: ClusterSpec, event: Event) -> Event:
     )
 
 
-def sampler(files: Path, root: Path) -> Sampler:
-    """The sampler of the cluster that these files of the container describe; `root` is a folder for its state."""
+def election(files: Path) -> Election:
+    """The part of the container with these files in the choice of the sender."""
+    spec = _spec(files)
+    return Election(client.members(spec), files, spec.name, (files / "name").read_text(encoding="utf-8").strip())
+
+
+def _spec(files: Path) -> ClusterSpec:
     document = tomllib.loads((files / "haop.toml").read_text(encoding="utf-8"))
     document.pop("drills", None)  # their reports are on the operators' machines
-    project = Project(root, ClusterSpec.from_toml(document, sidecar_kinds()))
+    return ClusterSpec.from_toml(document, sidecar_kinds())
+
+
+def sampler(files: Path, root: Path) -> Sampler:
+    """The sampler of the cluster that these files of the container describe; `root` is a folder for its state."""
+    project = Project(root, _spec(files))
     project.tls.mkdir(parents=True, exist_ok=True)
     for name in CLIENT_FILES:
         (project.tls / name).unlink(missing_ok=True)
         (project.tls / name).symlink_to(files / name)
     values = json.loads((files / "env.json").read_text(encoding="utf-8"))
+    admin = {ADMIN_KEY: (files / "admin").read_text(encoding="utf-8").removesuffix("\n")}
     secrets = Secrets(
         **{key.lower(): value for key, value in values.items()},
         replication_password="",
         rewind_password="",
         monitor_password="",
-        values=values,
+        values=values | admin,
     )
     runtime, accounts = ReportedRuntime(project), Accounts(project, secrets)
     engine = ENGINES[project.spec.engine](project, secrets, runtime, accounts)

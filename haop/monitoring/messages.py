@@ -177,6 +177,6 @@ def _title(cluster: str, text: str, *, drill: bool) -> str:
 
 def _body(cluster: str, seen: Observation, node: str | None, at: datetime, lines: Mapping[str, str | None]) -> str:
     """The time is that of the problem: the message may arrive much later."""
-    machine = seen.hosts.get(node or seen.primary or "", seen.machine)
+    machine = node if node in seen.hosts.values() else seen.hosts.get(node or seen.primary or "", seen.machine)
     head = f"Cluster {cluster} on {machine}, {at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
     return "\n".join([head, *(f"{name}: {shortened(one_line(text), _LINE)}" for name, text in lines.items() if text)])

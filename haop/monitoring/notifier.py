@@ -1,7 +1,8 @@
 """The loop that sends all notifications: in the guard's monitoring process, or in a container.
 
 Each recipient has its own queue and thread. The queues are stored, so a message survives a restart and a network
-outage. The state in memory counts: a full disk, when messages matter most, only costs the copy.
+outage. The state in memory counts: a full disk, when messages matter most, only costs the copy. Over several hosts
+the notifiers that do not send keep a copy of the sender's state, and continue from it.
 """
 
 import json
@@ -13,8 +14,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import datetime
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError
 from haop.monitoring.config import addresses_digest
@@ -25,33 +27,75 @@ from haop.monitoring.tracker import Tracker
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
+if TYPE_CHECKING:
+    from haop.monitoring.election import Election
+
 _LOG = logging.getLogger(__name__)
 _INTERVAL_SECONDS = 3.0
 _FIRST_RETRY_SECONDS, _LONGEST_RETRY_SECONDS = 10.0, 120.0
 _QUEUED, _RECORDED = 200, 50  # messages; the oldest are dropped
 _GROUP_ATTEMPTS = 3
 _RESTART_SECONDS = 30.0
+_STALLED_SECONDS = 60.0  # without an observation; then another notifier takes over
 
 
 class Notifier:
     """Notifies about one cluster. `file` is its state; commands read the results of deliveries from it."""
 
-    def __init__(self, cluster: str, recipients: Sequence[Recipient], file: Path, since: datetime) -> None:
+    def __init__(
+        self,
+        cluster: str,
+        recipients: Sequence[Recipient],
+        file: Path,
+        since: datetime,
+        election: "Election | None" = None,
+    ) -> None:
         self._recipients = recipients
         self._file = file
-        self._tracker = Tracker(cluster, since)
+        self._election = election
+        self._new_tracker = partial(Tracker, cluster, since)
+        self._tracker = self._new_tracker()
         self._queues = {each.key: deque[Message](maxlen=_QUEUED) for each in recipients}
         self._queued = {each.key: threading.Event() for each in recipients}
         self._deliveries: dict[str, dict[str, Any]] = {}  # by the id of the message
         self._lock = threading.Lock()
-        self._stored = ""
+        self._state = self._stored = ""  # as JSON: in memory, and in the file
         self._failing: set[str] = set()  # the recipients that did not accept the last message
-        with suppress(OSError, ValueError, KeyError, TypeError):  # there is none yet, or it is damaged
-            stored = json.loads(file.read_text(encoding="utf-8"))
-            self._tracker.restore(stored["tracker"], SYSTEM_CLOCK.now())
-            for key in self._queues.keys() & stored["queues"]:
-                self._queues[key].extend(Message(**each) for each in stored["queues"][key])
+        self._looked_at = time.monotonic()
+        with suppress(OSError, ValueError):  # there is none yet
+            self._restore(file.read_text(encoding="utf-8"))
+        self._deliveries = {}
         self._store()
+
+    def _restore(self, text: str) -> None:
+        """Replace the state by a stored one, as far as that is not damaged."""
+        with suppress(ValueError, KeyError, TypeError):
+            stored, tracker = json.loads(text), self._new_tracker()
+            tracker.restore(stored["tracker"], SYSTEM_CLOCK.now())
+            self._tracker = tracker
+            for key, queue in self._queues.items():
+                queue.clear()
+                queue.extend(Message(**each) for each in stored["queues"].get(key, ()))
+            self._deliveries = dict(stored["deliveries"])
+
+    def _is_sender(self, *, ask: bool = False) -> bool:
+        """Whether to send. If another notifier has done so meanwhile, its state replaces the older news of this one."""
+        if not self._election:
+            return True
+        is_sender = self._election.is_sender(ask=ask)
+        if news := self._election.news():
+            with self._lock:
+                self._restore(news)
+                self._failing.clear()
+                self._store()
+        return is_sender
+
+    def _is_fit(self) -> bool:
+        return self.can_alert() and time.monotonic() - self._looked_at < _STALLED_SECONDS
+
+    def _share(self) -> None:
+        if self._election:
+            self._election.share(self._state)
 
     def problems(self) -> list[str]:
         """A phrase for each recipient that an alert would not reach."""
@@ -67,7 +111,14 @@ class Notifier:
         """Observe and send until the event is set. Whatever `observe` raises is an alert."""
         for recipient in self._recipients:
             threading.Thread(target=self._deliver, args=(recipient, until), daemon=True).start()
+        self._looked_at = time.monotonic()
+        if self._election:
+            start_supervised(partial(self._election.take_part, self._is_fit))
         while not until.is_set():
+            self._looked_at = time.monotonic()
+            if not self._is_sender():
+                until.wait(1)
+                continue
             try:
                 seen: Observation | str = observe()
             except HaopError as error:
@@ -82,6 +133,7 @@ class Notifier:
                 else:
                     self._enqueue(self._tracker.observed(seen, now, clock))
                 self._store()
+            self._share()
             until.wait(scaled(_INTERVAL_SECONDS))
 
     def _enqueue(self, messages: Sequence[Message]) -> None:
@@ -101,7 +153,7 @@ class Notifier:
             with self._lock:
                 queued.clear()
                 waiting = [*queue]
-            if not waiting:
+            if not (waiting and self._is_sender(ask=True) and waiting[0] in [*queue]):
                 queued.wait(1)
                 continue
             accepted = _send(recipient, waiting[0])
@@ -119,6 +171,7 @@ class Notifier:
                     with suppress(ValueError):  # a full queue has dropped it
                         queue.remove(waiting[0])
                 self._store()
+            self._share()
             if failures:
                 queued.wait(scaled(min(_FIRST_RETRY_SECONDS * 2 ** min(failures - 1, 8), _LONGEST_RETRY_SECONDS)))
 
@@ -127,6 +180,7 @@ class Notifier:
         state = {"tracker": self._tracker.document(), "queues": queues, "deliveries": self._deliveries}
         addresses = addresses_digest(each.url for each in self._recipients)
         text = json.dumps({**state, "addresses": addresses, "problems": self.problems(), "can_alert": self.can_alert()})
+        self._state = text
         if text != self._stored:
             with suppress(OSError):
                 state_file.replace(self._file, text, mode=0o600)

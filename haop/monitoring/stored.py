@@ -7,14 +7,21 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.sections import NOTIFY_URLS
-from haop.model.service import Service
-from haop.monitoring.config import STATE_FILE, USER, addresses_digest, service_name
+from haop.model.service import Service, State
+from haop.monitoring.config import STATE_FILE, USER, addresses_digest, notifiers
+
+
+def notifier(cluster: Cluster) -> str | None:
+    """The container of the notifier; over several hosts the first one that runs, for each has the sender's state."""
+    names = notifiers(cluster.project.spec)
+    running = (name for name in names if cluster.runtime.state(name).state is State.RUNNING)
+    return next(running, names[0]) if len(names) > 1 else next(iter(names), None)
 
 
 def state(cluster: Cluster) -> Any:
     """Empty if it cannot be read."""
     with suppress(HaopError, OSError, ValueError):
-        if name := service_name(cluster.project.spec):
+        if name := notifier(cluster):
             return json.loads(
                 cluster.runtime.run_script(
                     Service(name=name, script="monitoring.sh", user=USER, port=0, listens_on=0), "state"

@@ -2,8 +2,9 @@
 
 from typing import Any
 
-from haop.backup.config import Archive
+from haop.backup.config import archives
 from haop.docker.examination import DATA_DIRECTORY
+from haop.endpoint.config import to_primary
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
 from haop.monitoring.config import service_name
@@ -18,9 +19,10 @@ def settings(spec: ClusterSpec, host: HostSpec, _secrets: Secrets) -> dict[str, 
     if not service_name(spec):
         return {}
     commands = {node.name: {DISK: ["sh", "-c", DATA_DIRECTORY]} for node in spec.nodes}
-    commands |= {name: {"pools": ["sh", "/etc/haop/pooler.sh", "pools"]} for name in poolers(spec.sidecars)}
-    if Archive.name in spec.sidecars:
-        commands[Archive.name] = {"health": ["sh", "/etc/haop/backup.sh", "health"]}
+    of_pooler = {command: ["sh", "/etc/haop/pooler.sh", command] for command in ("pools", "check")}
+    commands |= dict.fromkeys(poolers(spec.sidecars), of_pooler)
+    commands |= {name: {"check": ["sh", "/etc/haop/endpoint/endpoint.sh", "check"]} for name in to_primary(spec)}
+    commands |= {name: {"health": ["sh", "/etc/haop/backup.sh", "health"]} for name in archives(spec.sidecars)}
     own = {name: each for name, each in commands.items() if spec.host_of(name) == host.name}
     return {"report": {"host": host.name, "key": reports_prefix(spec) + host.name, "commands": own}}
 

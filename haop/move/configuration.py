@@ -3,19 +3,25 @@
 import io
 import ipaddress
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 from typing import Any
 
 from dotenv.parser import parse_stream
 
+from haop.adoption.rules import with_env_values
 from haop.backup.config import Archive, Offsite
 from haop.errors import Refused
+from haop.model.authentication import ADMIN_KEY
 from haop.model.config.drills import Objectives
+from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PORT, ProxySpec
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.spec import ClusterSpec
-from haop.move.services import is_this_machine
+from haop.operations import sizing
 from haop.operations.init import InitOptions, check_config, specification
+from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, Project, config_file, rendering
+from haop.runtimes.hosts.ssh import is_this_machine
 
 _STAYS = "it stays with the old cluster"
 _OF_THE_MACHINE = "only the nodes of one machine can have it"
@@ -25,35 +31,38 @@ _EXCLUDED = {
     "cluster.name": "",
     "cluster.runtime": "",
     "cluster.engine": "",
-    "database.require_tls": "over several hosts every client needs TLS",
+    "database.require_tls": "over several hosts only the clients of an endpoint can do without TLS",
     "guard": "Patroni fails over instead; for metrics, use [monitoring]",
     "local": "the nodes run in containers",
-    "endpoint": "for one on each host, add the table to the new haop.toml",
+    "endpoint": "",
     "redis": _STAYS,
     "web": _STAYS,
-    "postgres.sizing": f"{_SIZED}; the hosts have the defaults, or those of [postgres.parameters]",
+    "postgres.sizing": _SIZED,
     "compose.cpus": _SIZED,
     "compose.memory": _SIZED,
     "compose.init_scripts": "they run only in a new database",
     **{f"compose.{key}": _OF_THE_MACHINE for key in ("volumes", "networks", "extra_hosts", "dns", "dns_search")},
     "backup.zero_loss": "under Patroni commits cannot wait for the archive",
     "backup.host": "",
+    "backup.second_host": "",
     "notify.host": "",
     "monitoring.host": "",
     "etcd.hosts": "",
     "etcd.port": "",
     "patroni.allow": "",
     "patroni.followers": "",
-    "patroni.proxy": "add [endpoint] to the new haop.toml",
+    "patroni.proxy": "it has become [endpoint]",
     "patroni.watchdog": "a device of the old hosts",
 }
 _RECOVERY = ("write_recovery", "read_recovery")
 REASONS = {
     **_EXCLUDED,
     **{f"objectives.{key}": "a failover between hosts takes longer" for key in _RECOVERY},
+    "endpoint.stop_with_stack": "the nodes are on several machines",
     "backup.repository": "each cluster needs a folder of its own",
 }
 _OPTIONAL = {"port", "fast_failover"}  # if they do not fit the new hosts, their table is carried over without them
+_FIRST_PORT, _PORT_STEP = 5432, 4  # of the nodes; a host may have several
 _LOWEST_PORT = 1024  # in a host's network, only root listens on lower ones
 
 
@@ -64,7 +73,7 @@ def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, s
         Refused: the hosts cannot run the nodes.
     """
     spec = _specification(old.spec, folder, options)
-    rendered, invalid = rendering.project(spec), {}
+    rendered, invalid = rendering.project(spec, sizing.measure(spec, folder)), {}
     text = rendered[CONFIG]
     check_config(text)
     for table, values in _carried(old, spec).items():
@@ -85,6 +94,14 @@ def _specification(old: ClusterSpec, folder: Path, options: InitOptions) -> Clus
     """What the template of `haop init` writes. The nodes have the numbers after those of the old ones."""
     names = tuple(node.name for node in old.nodes)
     options = replace(options, postgres=old.postgres, engine="patroni", durability=str(old.durability))
+    endpoint = _endpoint(old.endpoint) if old.endpoint else None
+    if endpoint and not options.first_port:  # the nodes are in the networks of the hosts, as the endpoint's ports are
+        is_free = (
+            port
+            for port in count(_FIRST_PORT, _PORT_STEP)
+            if not any(0 <= each - port < _PORT_STEP for each in endpoint.ports)
+        )
+        options = replace(options, first_port=next(is_free) if len(options.hosts) > 1 else None)
     new = specification(folder, options, "hosts")
     return replace(
         new,
@@ -96,6 +113,20 @@ def _specification(old: ClusterSpec, folder: Path, options: InitOptions) -> Clus
         parameters=old.parameters,
         hosts=replace(new.hosts, followers=names, allow=_client_networks(old)),
         sync_strict=old.sync_strict,
+        endpoint=endpoint,
+        require_tls=old.require_tls or not endpoint,
+    )
+
+
+def _endpoint(old: ProxySpec) -> ProxySpec:
+    if old.service:
+        return replace(old, replica_port=0, stop_with_stack=False)
+    port = old.port if old.port >= _LOWEST_PORT else PORT
+    return replace(
+        old,
+        port=port,
+        replica_port=old.replica_port if old.replica_port >= _LOWEST_PORT else port + 1,
+        listen=LOOPBACK if old.listen == LOOPBACK else EVERY_ADDRESS,
     )
 
 
@@ -117,17 +148,18 @@ def _carried(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]:
             tables.get("objectives", {}).pop(key, None)  # no failover between hosts meets the defaults of one machine
     for sidecar in old.spec.sidecars.values():
         if isinstance(sidecar, Archive):
-            tables[Archive.name] |= _repository(sidecar, new)
+            tables[Archive.name] |= _repository(sidecar, new, is_only_copy=Offsite.name not in old.spec.sidecars)
         elif sidecar.port < _LOWEST_PORT:
             tables.get(sidecar.name, {}).pop("port", None)
     return tables
 
 
-def _repository(archive: Archive, new: ClusterSpec) -> dict[str, str]:
+def _repository(archive: Archive, new: ClusterSpec, *, is_only_copy: bool) -> dict[str, str]:
     """The same path, but never the same folder: after `--back --accept-loss` both clusters use one timeline number."""
-    host = new.hosts.machines[0]
+    hosts = dict(zip(("host", "second_host"), new.hosts.machines[: 2 if is_only_copy else 1], strict=False))
     beside = f"{archive.repository.rstrip('/')}-{new.name}"
-    return {"repository": beside if is_this_machine(host) else archive.repository, "host": host.name}
+    repository = beside if any(map(is_this_machine, hosts.values())) else archive.repository
+    return {"repository": repository, **{key: host.name for key, host in hosts.items()}}
 
 
 def _environment(old: Project, new: str) -> str:
@@ -136,8 +168,12 @@ def _environment(old: Project, new: str) -> str:
     known.pop("CLUSTER_ID", None)
     lines = [known.get(line.partition("=")[0], line) for line in new.splitlines()]
     offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()
-    lines += [known[key] for key in (*offsite, NOTIFY_URLS, HEARTBEAT) if key in known]
-    return "\n".join(lines) + "\n"
+    lines += [known[key] for key in (ADMIN_KEY, *offsite, NOTIFY_URLS, HEARTBEAT) if key in known]
+    # Over hosts haop does not look into the application's variables.
+    held, spec = Accounts(old, old.secrets()).held_passwords, old.spec
+    changed = {spec.password_key(role): held[role] for role in held.keys() & {spec.owner, *spec.roles}}
+    changed |= {"POSTGRES_PASSWORD": held["postgres"]} if "postgres" in held else {}
+    return with_env_values("\n".join(lines) + "\n", changed)
 
 
 def _assignments(text: str) -> dict[str, str]:

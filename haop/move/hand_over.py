@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
+from haop.adoption import hand_over as service
 from haop.cluster import Cluster
 from haop.cluster.feature import stop_features
 from haop.engines import work
@@ -150,6 +151,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
             new_engine.follow(progress)
             services.begin_offsite_line(old, new)
             _require_same_collations(new)
+            service.rehearse(old, new, progress)
             confirm()
         if primary_of(old) != primary:
             raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
@@ -159,6 +161,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         guard_hold.pause(old.project, None, guard_hold.REPLACING)
         intent.begin(old.project, "move", primary)
         try:
+            service.lead_to(new, progress)
             last = old_engine.retire(progress)
             new_engine.await_final_record(last)
         except HaopError as error:

@@ -3,16 +3,16 @@
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext, suppress
 
-from haop.backup.config import Archive, Offsite
+from haop.backup.config import Archive, Offsite, archives
 from haop.backup.service import BackupService, started
 from haop.cluster import Cluster
 from haop.docker import compose, helpers
 from haop.errors import CommandFailed, HaopError, HostUnreachable
-from haop.model.config.hosts import PROXY, HostSpec
+from haop.model.config.hosts import TUNNEL
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Kind, Service, State
-from haop.monitoring.config import service_name
+from haop.monitoring.config import notifiers, service_name
 from haop.pooler.config import poolers
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
@@ -21,10 +21,6 @@ from haop.system.progress import Progress
 # The findings of a repository that the move has just begun. They do not make a completed move look failed.
 NEW_REPOSITORY_FINDINGS = ("backup-none", "backup-disk")
 _STAYING = {"redis", "web"}
-
-
-def is_this_machine(host: HostSpec) -> bool:
-    return host.docker.startswith("unix://")
 
 
 def prepare(new: Cluster, progress: Progress) -> dict[str, str]:
@@ -38,8 +34,10 @@ def prepare(new: Cluster, progress: Progress) -> dict[str, str]:
         return {}
     # First: what keeps the nodes from running is no reason to give up a sidecar.
     _provide(new, {name: each for name, each in services.items() if each.kind is Kind.NODE}, "the nodes", progress)
-    for table in dict.fromkeys(sidecar.name for sidecar in sidecars.values()):
-        own = {name: services[name] for name, sidecar in sidecars.items() if sidecar.name == table}
+    tables = {name: sidecar.table or sidecar.name for name, sidecar in sidecars.items()}
+    tables |= dict.fromkeys(notifiers(new.project.spec), service_name(new.project.spec) or "")
+    for table in dict.fromkeys(tables.values()):
+        own = {name: services[name] for name in sidecars if tables[name] == table}
         try:
             _provide(new, own, f"[{table}]", progress)
         except HostUnreachable:
@@ -66,10 +64,11 @@ def _provide(cluster: Cluster, services: Mapping[str, Service], purpose: str, pr
 
 def occupied_repository(new: Cluster) -> str | None:
     """The path of the new cluster's repository, if that folder has files already."""
-    if not isinstance(archive := new.project.spec.sidecars.get(Archive.name), Archive):
-        return None
-    containers, image = new.runtime.containers(Archive.name), node_image(new.project.spec)
-    return archive.repository if helpers.ensure_folder(containers, image, archive.repository) - {"lost+found"} else None
+    image = node_image(new.project.spec)
+    for name, archive in archives(new.project.spec.sidecars).items():
+        if helpers.ensure_folder(new.runtime.containers(name), image, archive.repository) - {"lost+found"}:
+            return archive.repository
+    return None
 
 
 def dropped(old: ClusterSpec, new: ClusterSpec) -> list[str]:
@@ -92,13 +91,17 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
     if before and after and before != after:
         yield f"[backup]: new backups go to {after}; the earlier ones stay in {before}"
     if not spec.hosts:
+        if old.project.spec.guest:
+            yield f"{spec.adopted_service}: only on this machine it leads here; stop the application's copies elsewhere"
         return
+    if service := spec.adopted_service:
+        yield f"{service}: its container is replaced within about a second; then its clients wait for the hand-over"
     if poolers(spec.sidecars):
         yield "[pooler]: it listens on 127.0.0.1 of each host; for applications elsewhere: haop dsn --route direct"
     if Offsite.name in spec.sidecars:
         yield f"[offsite]: {spec.host_of(Offsite.name)} uploads, and must reach the store"
     if notifier := service_name(spec):
-        yield f"[{notifier}]: {spec.host_of(notifier)} sends the messages; afterwards, try that: haop notify test"
+        yield f"[{notifier}]: the hosts send the messages; afterwards, try that: haop notify test"
         if any(url.startswith(PROGRAM) for url in secrets.get(NOTIFY_URLS, "").split()):
             yield f"{NOTIFY_URLS}: exec:// gets no messages: the notifier's container lacks your program; replace it"
     elif secrets.get(HEARTBEAT):
@@ -110,8 +113,8 @@ def _repository(spec: ClusterSpec) -> str | None:
     if not isinstance(archive := spec.sidecars.get(Archive.name), Archive):
         return None
     host = spec.hosts.host(spec.host_of(Archive.name)) if spec.hosts else None
-    machine = f"{host.name} ({host.address})" if host and not is_this_machine(host) else "this machine"
-    return f"{archive.repository} on {machine}"
+    machine = f"{host.name} ({host.address})" if host and not ssh.is_this_machine(host) else "this machine"
+    return f"{archive.repository} on {machine}{f' and {archive.second_host}' if archive.second_host else ''}"
 
 
 def begin_offsite_line(old: Cluster, new: Cluster) -> None:
@@ -126,9 +129,10 @@ def begin_offsite_line(old: Cluster, new: Cluster) -> None:
 def stop(cluster: Cluster) -> None:
     """Free the store and the ports for the other cluster. Redis and the application keep running."""
     spec = cluster.project.spec
-    sidecars = [name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING]
-    proxies = [f"{PROXY}{host.name}" for host in spec.hosts.machines if spec.endpoint]
-    for name in (*proxies, *reversed(sidecars)):
+    sidecars = [
+        name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING and not sidecar.guest_of
+    ]
+    for name in (*reversed(sidecars), *(f"{TUNNEL}{host}" for host in spec.tunnel_hosts)):
         with suppress(HaopError):  # a broken host must not keep the other cluster from starting
             if cluster.runtime.state(name).state is State.RUNNING:
                 cluster.runtime.stop(name)

@@ -6,10 +6,12 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from pathlib import Path
 
+from haop.adoption import hand_over as service
 from haop.backup.config import Archive
 from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.move import configuration, services
+from haop.model.config.endpoint import TABLE as ENDPOINT
+from haop.move import configuration, image, services
 from haop.move.hand_over import primary_of
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, write_project
@@ -37,9 +39,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     """
     if folder == old.project.root:
         raise Refused("that is this cluster", hint="name another folder")
-    if old.project.spec.guests:
-        hint = "first remove its database service from its Compose files, and [endpoint] from haop.toml"
-        raise Refused("the application uses the endpoint of this machine, which would lead nowhere", hint=hint)
+    service.require_lines(old.project)
     if not old.runtime.tls:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
     files, invalid = dict[str, str](), dict[str, str]()
@@ -53,6 +53,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
         declared.check(old)
         primary_of(old)
         old.runtime.check_image()
+        image.require_usable(old)
         files, invalid = configuration.files(old.project, folder, options)
         project = write_project(folder, files)
     else:
@@ -74,8 +75,9 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
         return new
     cluster, path = Cluster.of(new.project), new.project.root / CONFIG
     with guard_hold.release(old.project, "move"):  # builds take minutes
+        image.provide(old, cluster, progress)
         failed = services.prepare(cluster, progress)
-    if not new.is_pristine:
+    if not new.is_pristine or (ENDPOINT in failed and not cluster.project.spec.require_tls):
         for table, reason in failed.items():
             hint = f"correct that, or remove [{table}] from {path}; then repeat the command"
             raise Refused(f"[{table}] cannot run on the hosts: {reason}", hint=hint)
@@ -93,7 +95,7 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
 
 def _require_successor(project: Project, old: Cluster, options: InitOptions) -> None:
     """Refuse a folder that has another cluster."""
-    same = project.spec.hosts and project.secrets().postgres_password == old.secrets.postgres_password
+    same = project.spec.hosts and project.secrets().admin_password == old.secrets.admin_password
     for name in _CA_FILES:
         known = project.tls / name
         same = same and (not known.exists() or known.read_bytes() == (old.project.tls / name).read_bytes())

@@ -88,19 +88,20 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     wanted = options.runtime or fixed
     chosen = None if wanted else _choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
-    files = with_protection(rendering.project(spec, sizing.measure(spec, folder)), options.protection)
+    files = with_protection(rendering.project(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
     project = write_project(folder, files, Protection() if spec.hosts else options.protection)
     project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes")
     render.refresh(Cluster.of(project))
     return InitResult(load(folder), created=True, runtime_reason=chosen.reason if chosen else None)
 
 
-def with_protection(files: Mapping[str, str], protection: Protection) -> dict[str, str]:
+def with_protection(files: Mapping[str, str], protection: Protection, hosts: HostsSpec = NO_HOSTS) -> dict[str, str]:
     """The files of a new project, with backups and alerts turned on."""
     config, env = files[CONFIG], files[ENV]
     if protection.backup:
+        second = {"second_host": hosts.machines[1].name} if len(hosts.machines) > 1 else {}
         accepted = {"accept_same_disk": True} if protection.is_same_disk else {}
-        config = config_file.with_table(config, "backup", {"repository": protection.backup, **accepted})
+        config = config_file.with_table(config, "backup", {"repository": protection.backup, **second, **accepted})
     if protection.alerts:
         config = config_file.with_table(config, "notify", {})
         escaped = protection.alerts.replace("\\", "\\\\").replace("'", "\\'")

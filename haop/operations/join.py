@@ -7,6 +7,7 @@ from pathlib import Path
 
 from haop import project as projects
 from haop.cluster import Cluster
+from haop.cluster.feature import features
 from haop.engines import primary_setup
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
@@ -48,12 +49,27 @@ def join(folder: Path, name: str | None = None) -> Joined:
     if found and name not in {None, found.spec.name}:
         raise Refused(f"{found.root} is the project of {found.spec.name}, not of {name}", hint="choose another folder")
     if found and found.spec.hosts:
-        return _from_hosts(found)
+        # A copy of an application's folder may have everything, and still needs its service.
+        is_complete = found.spec.guest and (found.root / ENV).exists() and (found.tls / "ca.key").exists()
+        joined = Joined(found, ()) if is_complete else _from_hosts(found)
+        if found.spec.guest:
+            _provide_service(Cluster.of(found), folder)
+        return joined
     if found and not found.spec.deployment.in_containers:
         return _complete(found.root, applied.of_folder(found.applied), found.spec.name)
     name = found.spec.name if found else _choose(name, folder)
     is_taken = folder.is_dir() and any(folder.iterdir())
     return _complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
+
+
+def _provide_service(cluster: Cluster, folder: Path) -> None:
+    assert isinstance(cluster.runtime, HostsRuntime)
+    if cluster.runtime.has_newer_secrets():
+        raise Refused(shared_files.BEHIND, hint=shared_files.TAKE_OVER)
+    cluster.runtime.admit()
+    render.write(cluster.project, cluster.stack())
+    for feature in features():
+        feature.after_join(cluster, folder)
 
 
 def _choose(name: str | None, folder: Path) -> str:

@@ -7,7 +7,7 @@ from itertools import chain, groupby, islice, takewhile
 
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError, Refused
-from haop.model.config.hosts import WATCHER
+from haop.model.config.hosts import TUNNEL, WATCHER
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import nearest
 from haop.model.service import LogLine
@@ -106,6 +106,7 @@ def with_logs(spec: ClusterSpec) -> list[str]:
     known = [*(node.name for node in spec.nodes), *(name for name, each in spec.sidecars.items() if each.logs_as_node)]
     if spec.hosts:
         known += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]
+        known += [f"{TUNNEL}{host}" for host in spec.tunnel_hosts]
     return known
 
 

@@ -3,6 +3,7 @@
 import mmap
 import os
 import shutil
+from collections import Counter
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -19,8 +20,10 @@ _CGROUP_LIMITS = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory
 
 def measure(spec: ClusterSpec, folder: Path) -> Machine | None:
     """The machine on which the nodes of a project in this folder will run; None if it is unknown, or not asked for."""
-    if spec.hosts or os.environ.get(SIZING) == "off":
+    if os.environ.get(SIZING) == "off":
         return None
+    if spec.hosts:
+        return _of_hosts(spec)
     if spec.deployment.in_containers:
         return _of_docker()
     return Machine(_memory(), _free_disk(next(path for path in (folder, *folder.parents) if path.exists())))
@@ -85,6 +88,22 @@ def _of_docker() -> Machine | None:
     except HaopError:
         return None
     return Machine(int(info["MemTotal"]), _free_disk(Path(info["DockerRootDir"])))
+
+
+def _of_hosts(spec: ClusterSpec) -> Machine | None:
+    """The host that has the least memory for each of its nodes: any node may become the primary."""
+    from haop.docker import engine  # noqa: PLC0415 - see above
+    from haop.runtimes.hosts import ssh  # noqa: PLC0415 - see above
+
+    found = []
+    for name, count in Counter(str(node.host) for node in spec.nodes).items():
+        try:
+            address = ssh.engine(spec.hosts.host(name))
+            with closing(engine.connect(address)) as client, engine.translate_errors("ask Docker for its memory"):
+                found.append(Machine(int(client.info()["MemTotal"]), None, count))
+        except HaopError:
+            return None
+    return min(found, key=lambda each: each.memory / (each.nodes or 1))
 
 
 def _memory() -> int:

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeAlias
 
@@ -49,9 +49,16 @@ def observe(cluster: Cluster) -> Assessment:
     return _observe(cluster, whole=True)
 
 
-def obstacle(cluster: Cluster) -> Finding | None:
-    """Like `blocking_finding` of `observe`, but without examining the parts that cannot block a switchover."""
-    return blocking_finding(cluster, _observe(cluster, whole=False))
+def obstacle(cluster: Cluster, *, despite_stopped: bool = False) -> Finding | None:
+    """Like `blocking_finding` of `observe`, but without examining the parts that cannot block a switchover.
+
+    With `despite_stopped`, a standby that is stopped, or whose host does not answer, is none.
+    """
+    found = _observe(cluster, whole=False)
+    away = {node.name for node in found.status.nodes if node.service.state in {State.STOPPED, State.UNKNOWN}}
+    away -= {node.name for node in found.status.reachable}
+    others = tuple(finding for finding in found.findings if not (despite_stopped and finding.node in away))
+    return blocking_finding(cluster, replace(found, findings=others))
 
 
 def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None:

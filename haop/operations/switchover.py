@@ -20,7 +20,8 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
         cluster.require_node(to)
     cluster.runtime.check_image()
     chosen = cluster.engine.switchover(to).plan
-    if problem := status.obstacle(cluster):
+    # Patroni lets such a node follow whichever is the primary when it returns; the guard would start it at once.
+    if problem := status.obstacle(cluster, despite_stopped=not cluster.deployment.has_guard):
         raise NoPrimary(f"switchover not started: {problem.message}", hint=problem.hint)
     return chosen
 

@@ -96,6 +96,7 @@ def _up(
     cluster.runtime.check(cluster.settings())
     sizing.require_memory(cluster.project.spec)
     late = {name for feature in features() if feature not in hooks for name in feature.late_sidecars}
+    late |= {name for name, sidecar in cluster.project.spec.sidecars.items() if sidecar.name in late}
     services = {name: service for name, service in cluster.services().items() if name not in late}
     engine.check(services)
     if rearrangement:

@@ -70,6 +70,8 @@ class Pooler(Sidecar):
         if context.authority:
             certificate, key = context.certify(self.name)
             secrets |= {"ca.crt": context.authority, "server.crt": certificate, "server.key": key}
+        if context.voters:  # haop cannot reach its port from another machine, and asks its script to log in
+            secrets["application"] = f"{context.owner}\n{context.secrets['DATABASE_PASSWORD']}\n"
         dockerfile = shipped("compose") / "pgbouncer" / "Dockerfile"
         return Service(
             name=self.name,

@@ -17,6 +17,7 @@ from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
 from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
+from haop.model.text import one_line
 from haop.pooler.config import READS, Pooler, poolers
 from haop.postgres import roles
 from haop.postgres.connection import Login, Unanswered, connected, query
@@ -26,6 +27,7 @@ from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _READY_SECONDS = 10.0
+_TO_STANDBY = "it leads to a standby"
 _PREPARED_STATEMENTS_SINCE = (1, 21)  # templates/pooler/config.sh has it, too
 
 _VALUE_START = re.compile(r'\b\d|[^\w .,;*()"=]')
@@ -263,20 +265,28 @@ def _access_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
                 hint="connect to the endpoint (haop dsn --route endpoint) or to the nodes (haop dsn)",
             )
             return
-    if not isinstance(pooler := spec.sidecars.get(Pooler.name), Pooler):
-        return  # over several hosts each listens on its own loopback interface
-    if cluster.runtime.state(Pooler.name).state is not State.RUNNING:
-        return  # reported by another finding
+    for name, pooler in poolers(spec.sidecars).items():
+        is_running = cluster.runtime.state(name).state is State.RUNNING  # else another finding reports it
+        if is_running and (why := _problem_on_host(cluster, name) if spec.hosts else _problem(cluster, pooler)):
+            found = _refused(name)
+            yield replace(found, message=f"{found.message}: {why}")
+
+
+def _problem(cluster: Cluster, pooler: Pooler) -> str | None:
+    login = replace(cluster.accounts.application, pooled=True)
     try:
-        if not roles.is_read_only(
-            Endpoint("127.0.0.1", pooler.port), replace(cluster.accounts.application, pooled=True)
-        ):
-            return
-        why = "it leads to a standby"
+        return _TO_STANDBY if roles.is_read_only(Endpoint("127.0.0.1", pooler.port), login) else None
     except Unanswered as error:
-        why = error.message
-    found = _refused(Pooler.name)
-    yield replace(found, message=f"{found.message}: {why}")
+        return error.message
+
+
+def _problem_on_host(cluster: Cluster, name: str) -> str | None:
+    """Each pooler listens only on its own host. The script of an earlier release cannot be asked."""
+    try:
+        return _TO_STANDBY if cluster.runtime.run_script(cluster.sidecar(name), "check").strip() == "on" else None
+    except HaopError as error:
+        why = one_line(error.message.rpartition("failed: ")[2])
+        return None if "unknown command: check" in why else why
 
 
 def _refused(name: str) -> Finding:

@@ -36,6 +36,7 @@ SALVAGE = "salvage"  # among the records: WAL that a rewind or a rebuild discard
 CURRENT = ".current"  # see `haop.project.applied`
 _APPLIED_CONFIGURATION = f"{records.APPLIED}/project/{CURRENT}"
 _DEFAULT_PLACEMENT = Placement()
+_NAMED_PROJECT = re.compile(r"# The database runs in the cluster of (.*)/haop\.toml")  # endpoint/override.yaml.j2
 _GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
@@ -348,7 +349,8 @@ def actor() -> str:
 def find(start: Path) -> Path:
     """The project folder of `start`: the nearest folder, from there upwards, that has or had a `haop.toml`.
 
-    In the folder of an application whose database was adopted in place, it is the subfolder that the adoption created.
+    In the folder of an application whose database was adopted in place, it is the project that haop's lines in the
+    Compose files name; without them, the subfolder that the adoption created.
 
     Raises:
         Refused: there is none.
@@ -356,12 +358,28 @@ def find(start: Path) -> Path:
     start = start.resolve()
     if found := next(filter(_is_project, (start, *start.parents)), None):
         return found
-    guests = (folder for folder in start.glob("*/") if os.path.isfile(folder / STACK / _GUEST_SERVICE_FILE))  # noqa: PTH113 - it never raises
-    adopted = [*filter(_is_project, guests)]
+    if named := _named_by_compose_files(start):
+        return named
+    adopted = adopted_projects(start)
     if len(adopted) == 1:
         return adopted[0]
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
+
+
+def adopted_projects(application: Path) -> list[Path]:
+    """The projects in an application's folder that have had its database service."""
+    guests = (each for each in application.glob("*/") if os.path.isfile(each / STACK / _GUEST_SERVICE_FILE))  # noqa: PTH113 - it never raises
+    return [*filter(_is_project, guests)]
+
+
+def _named_by_compose_files(application: Path) -> Path | None:
+    for file in sorted(application.glob("*.y*ml")):
+        with suppress(OSError):
+            named = file.is_file() and _NAMED_PROJECT.search(file.read_text(errors="replace"))
+            if named and _is_project(root := (application / named[1]).resolve()):
+                return root
+    return None
 
 
 def _is_project(folder: Path) -> bool:

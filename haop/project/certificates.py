@@ -86,6 +86,15 @@ def expiry(content: bytes) -> datetime:
         raise HaopError(f"an unusable certificate: {error}") from error
 
 
+def last_year(authority_pem: str) -> str:
+    """The year in which the authority's certificate expires.
+
+    In the environment of a service that reads it only at its start, a renewal makes that service outdated. Each
+    operator renews a copy of their own, so the certificates themselves may differ.
+    """
+    return str(x509.load_pem_x509_certificate(authority_pem.encode()).not_valid_after_utc.year)
+
+
 def _is_current(certificate: x509.Certificate, issuer: x509.Certificate | None = None) -> bool:
     """Whether it has the extensions that this module writes, is signed by the issuer, and does not expire soon."""
     key_identifier = x509.AuthorityKeyIdentifier if issuer else x509.SubjectKeyIdentifier

@@ -27,6 +27,8 @@ from haop.system.files import shipped
 _LOCALE = "--locale=C.UTF-8"
 _BUILTIN_PROVIDER = "--locale-provider=builtin --builtin-locale=C.UTF-8"
 _CHECKSUM = "\n# Checksum, which shows an edit: "
+_GUEST_FILES = ("endpoint/service.yaml", "endpoint/client.sh")
+FILES_VOLUME = "haop-files"  # in the application's Compose project
 _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 
@@ -43,7 +45,8 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         endpoints: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
-    sidecar_files = dict.fromkeys(template for sidecar in spec.sidecars.values() for template in sidecar.templates)
+    sidecars = (*spec.sidecars.values(), *filter(None, [spec.guest]))
+    sidecar_files = dict.fromkeys(template for sidecar in sidecars for template in sidecar.templates)
     names = ["node.sh", "pg_hba.conf", "postgresql.conf", *sidecar_files, *(["adopted.sh"] if spec.adopted else [])]
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
     strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
@@ -56,7 +59,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "most_nodes": NODES_AT_MOST,
         "locale": locale(spec.postgres),
         "networks": networks,
-        "host": "hostssl" if spec.require_tls else "host",
+        "host": "hostssl" if spec.require_tls or spec.hosts else "host",
         "parameters": spec.parameters,
         "sizing": {name: value for name, value in spec.sizing.items() if name not in spec.parameters},
         "copies_slots": spec.copies_slots,
@@ -106,6 +109,7 @@ def compose(
         "own_cgroup": project.placement.is_cgroupfs,
         "services": [service for service in services.values() if not service.is_guest],
         "guest": next((service for service in services.values() if service.is_guest), None),
+        "files_volume": None,
         "places": endpoints,
         "session": settings.options(settings.session_settings(spec.postgres)),
         "database": spec.database,
@@ -117,11 +121,17 @@ def compose(
         "patroni": False,
     }
     names = ["compose.yaml", "apply.sh", "health.sh", "init_scripts.sh", "new_cluster.sh"]
-    names += ["endpoint/service.yaml", "endpoint/client.sh"] if spec.guests else []
+    names += _GUEST_FILES if spec.guests else ()
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
     files = _rendered(names, values)
     return {**{name: _signed(text) if name.endswith(".yaml") else text for name, text in files.items()}, **texts}
+
+
+def guest(spec: ClusterSpec, service: Service) -> dict[str, str]:
+    """The files of `stack/` with which an application's Compose project runs the endpoint of a cluster over hosts."""
+    files = _rendered(_GUEST_FILES, {"cluster": spec.name, "guest": service, "files_volume": FILES_VOLUME})
+    return files | {name: path.read_text(encoding="utf-8") for name, path in service.files.items()}
 
 
 def is_unedited(text: str) -> bool:
@@ -230,10 +240,9 @@ def unit(values: Mapping[str, object]) -> str:
     return _rendered(["guard.service"], values)["guard.service"]
 
 
-def haproxy(values: Mapping[str, object]) -> dict[str, str]:
-    """The files of the endpoint on a host, by name."""
-    files = _rendered(["endpoint/haproxy.cfg", "endpoint/wait.lua"], values)
-    return {name.removeprefix("endpoint/"): text for name, text in files.items()}
+def tunnel(values: Mapping[str, object]) -> str:
+    """HAProxy's configuration for the tunnel of a host."""
+    return _rendered(["tunnel.cfg"], values)["tunnel.cfg"]
 
 
 def override(values: Mapping[str, object]) -> str:

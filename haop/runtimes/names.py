@@ -1,7 +1,7 @@
 """What the name of a service says about it, also after `haop.toml` has lost the service."""
 
 from haop import features
-from haop.model.config.hosts import PROXY, VOTER, WATCHER
+from haop.model.config.hosts import TUNNEL, VOTER, WATCHER
 from haop.model.config.spec import ClusterSpec
 
 
@@ -15,5 +15,6 @@ def is_node(spec: ClusterSpec, name: str) -> bool:
     service = service_of(name)
     if any(node.name == service for node in spec.nodes):
         return True
-    belongs_to_host = bool(spec.hosts) and service.startswith((VOTER, WATCHER, PROXY))
+    spread = (f"{kind.name}-" for kind in features.sidecar_kinds() if kind.per_host or kind.has_standbys)
+    belongs_to_host = bool(spec.hosts) and service.startswith((VOTER, WATCHER, TUNNEL, *spread))
     return not belongs_to_host and service not in features.sidecar_names()

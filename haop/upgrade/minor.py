@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.config import limits
 from haop.model.config.spec import node_image
 from haop.model.server import version
 from haop.operations import render, restart, status, up
@@ -115,11 +116,7 @@ def plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
         NoPrimary: the cluster is not healthy enough for a switchover.
     """
     if cluster.project.spec.hosts:
-        raise Refused(
-            "over several hosts, haop upgrade cannot change the minor version or compare collations",
-            hint="in haop.toml, set [compose] image to the new minor version on the same Debian release, such as "
-            f"postgres:{cluster.project.spec.postgres}.MINOR-RELEASE; then: haop up --yes; haop doctor",
-        )
+        raise Refused(limits.MINOR_UPGRADE.reason, hint=limits.MINOR_UPGRADE.instead)
     cluster.runtime.check(cluster.settings())
     new, primary = configuration.cluster_with(cluster.project, after), whole_primary(cluster)
     pending, image = record.read_minor(cluster.project), None

@@ -1,6 +1,6 @@
 # --- Connections to the nodes.
 
-slot=haop_archive
+slot=${HAOP_SLOT:-haop_archive}
 
 conninfo() {  # target_session_attrs, user; hosts and ports with spaces (default: all); application_name
     printf 'host=%s port=%s' "$(echo "${3:-$HAOP_HOSTS}" | tr ' ' ,)" "$(echo "${4:-$HAOP_PORTS}" | tr ' ' ,)"

@@ -110,7 +110,7 @@ compress_wal() {
 compressible() {
     plain=$(find "$wal" "$repository"/abandoned/*Z -maxdepth 1 -type f -size "${size}c" -name '0*' ! -name '*.zst' ! -name '*.gz' ! -name '*.damaged' || true)
     if [ "$(printf '%s\n' "$plain" | wc -l)" -le 1 ]; then return; fi
-    lacking=$(query_primary "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name <> '$slot'")
+    lacking=$(query_primary "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name !~ '^haop_archive(_2)?$'")
     margin=1
     if [ "$HAOP_ZERO_LOSS" ]; then margin=$size; fi
     limit=$(segment_name 0 "$(($(position "${lacking:-7FFFFFFF/0}") - margin))")

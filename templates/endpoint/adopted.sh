@@ -1,7 +1,9 @@
 # --- In place of an adopted service: its stop, and the clients that wait during the adoption.
 
+has_local_nodes() { [ "${HAOP_ADOPTED:-}" ] && [ -z "${HAOP_LEADER_KEY:-}" ]; }
+
 announce() {
-    if [ -z "${HAOP_ADOPTED:-}" ]; then return; fi
+    if ! has_local_nodes; then return; fi
     log_line LOG "the data are in the cluster of haop, and stay after docker compose down --volumes; to start with an empty database: haop adopt --afresh"
     # haop has put that file there: "ADDRESS TIME". Until that time only the client with that address is admitted.
     if [ -e "$HAOP_SECRETS/admit" ]; then cp "$HAOP_SECRETS/admit" "$HAOP_STATE/"; fi
@@ -14,7 +16,7 @@ announce() {
 
 # Docker reports this container's stop signal to the guard, which calls `stopping` until it calls `stopped`.
 await_nodes() {
-    if [ -z "${HAOP_ADOPTED:-}" ]; then return; fi
+    if ! has_local_nodes; then return; fi
     if [ "$(find "$HAOP_STATE/stopped" -mmin -2 2>/dev/null)" ]; then log_line LOG "$(cat "$HAOP_STATE/stopped")"; return; fi
     if ! grep -qsx yes "$HAOP_SECRETS/stop_with_stack"; then
         log_line WARNING "the nodes keep running, so a copy of the volume is not safe; to stop them: haop down"

@@ -3,7 +3,7 @@
 # The servers see only the endpoint's address, so the endpoint enforces the address rules of pg_hba.conf.
 allowed_sources() {
     echo "127.0.0.0/8 $HAOP_ALLOW"
-    if [ -z "$in_container" ]; then return; fi
+    if [ -z "$in_container" ] || [ "${HAOP_ON_HOST:-}" ]; then return; fi
     # The networks of this container, like "samenet" in pg_hba.conf. The kernel prints the lowest byte first.
     while read -r _ network gateway _ _ _ _ mask _; do
         if [ "$gateway" = 00000000 ] && [ "$mask" != 00000000 ]; then echo "$(dotted "$network")/$(dotted "$mask")"; fi
@@ -12,7 +12,25 @@ allowed_sources() {
 
 dotted() { echo "$((0x$1 & 255)).$((0x$1 >> 8 & 255)).$((0x$1 >> 16 & 255)).$((0x$1 >> 24))"; }
 
+mutual_tls() { echo "ssl crt $HAOP_SECRETS/client.pem ca-file $HAOP_SECRETS/ca.crt verify required no-ssl-reuse"; }
+
+# It sends the requests of leader.lua to the address that they name.
+relay() {
+    cat <<CONFIG
+listen relay
+    mode tcp
+    bind unix@$HAOP_STATE/relay-$HAOP_PORT accept-proxy
+    retries 0
+    timeout connect 1s
+    timeout client 5s
+    timeout server 5s
+    server peer 0.0.0.0 $(mutual_tls)
+CONFIG
+}
+
 configure() {
+    # Another host takes longer to answer, and a tunnel needs a handshake.
+    if [ "${HAOP_LEADER_KEY:-}" ]; then connect=1s retries=10; else connect=50ms retries=200; fi
     cat <<CONFIG
 global
     maxconn $HAOP_CONNECTIONS
@@ -39,10 +57,12 @@ $(for address in $HAOP_BIND; do echo "    bind $address:$HAOP_PORT"; done)
     option srvtcpka
     # A connection may be admitted just before its server is detected as down. It is retried after this time, and then
     # returns to this listener to wait.
-    timeout connect 50ms
-    retries 200
+    timeout connect $connect
+    retries $retries
     option redispatch 1
-    server-template node 64 127.0.0.1:$HAOP_PORT disabled
+    server-template node 64 127.0.0.1:$HAOP_PORT disabled ${HAOP_TUNNEL_OFFSET:+$(mutual_tls)}
     server wait 127.0.0.1:$HAOP_PORT backup
+
+${HAOP_LEADER_KEY:+$(relay)}
 CONFIG
 }

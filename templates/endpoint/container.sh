@@ -3,8 +3,8 @@
 # In place of an adopted service, the secrets are in a folder that only root can enter. The password file is for psql in
 # `docker compose exec`, as root or as postgres; HAProxy's user cannot read it.
 copy_secrets() {
-    for file in nodes password ca.crt passfile stop_with_stack; do
-        if cmp -s "$HAOP_PRIVATE/$file" "$HAOP_SECRETS/$file"; then continue; fi
+    for file in nodes voters password ca.crt client.pem passfile stop_with_stack; do
+        if [ ! -e "$HAOP_PRIVATE/$file" ] || cmp -s "$HAOP_PRIVATE/$file" "$HAOP_SECRETS/$file"; then continue; fi
         if [ "$file" = passfile ]; then owner=postgres; else owner=65534; fi
         cp "$HAOP_PRIVATE/$file" "$HAOP_SECRETS/.new" && chmod 0600 "$HAOP_SECRETS/.new" &&
             chown "$owner" "$HAOP_SECRETS/.new" && mv "$HAOP_SECRETS/.new" "$HAOP_SECRETS/$file" || return 1
@@ -29,7 +29,8 @@ fi
 if [ "$(id -u)" = 0 ]; then
     # A second Compose project of the same files, as for tests, expects its own empty database, not this cluster.
     if [ "${HAOP_PROJECT:-$HAOP_ADOPTED}" != "$HAOP_ADOPTED" ]; then
-        log_line FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: if its folder was renamed, run haop up there; if it is a second project, remove haop's lines from it" >&2
+        if [ "${HAOP_LEADER_KEY:-}" ]; then remedy='haop join there'; else remedy='haop up there'; fi
+        log_line FATAL "this is the database of the Compose project $HAOP_ADOPTED, not of $HAOP_PROJECT: if its folder was renamed, run $remedy; if it is a second project, remove haop's lines from it" >&2
         exit 78
     fi
     mkdir -p "$HAOP_SECRETS"

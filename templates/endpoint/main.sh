@@ -7,28 +7,41 @@ serve() {
     if [ ! -x "$1" ]; then log_line FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
     mkdir -p "$HAOP_STATE"
     rm -f "$HAOP_STATE"/*
-    configure >"$HAOP_STATE/haproxy.cfg"
     cd "${0%/*}"
     watch_nodes &
+    if [ "${HAOP_LEADER_KEY:-}" ]; then watch_voters & fi
     announce
+    if [ "${HAOP_REPLICA_PORT:-}" ]; then serve_reads "$@" & fi
     server=
     trap 'kill "$server" 2>/dev/null || true; await_nodes; exit 0' INT TERM
+    run_haproxy "$@"
+    exit 1
+}
+
+serve_reads() {  # in the background: a second HAProxy, which uses the same reports
+    export HAOP_LEADS_TO=standby HAOP_PORT="$HAOP_REPLICA_PORT"
+    run_haproxy "$@"
+    kill "$$"
+}
+
+run_haproxy() {  # its command; returns if it ends by itself
+    config=$HAOP_STATE/$HAOP_LEADS_TO.cfg errors=$HAOP_STATE/$HAOP_LEADS_TO.errors
+    configure >"$config"
     while :; do
         # follow.lua logs each change of the route; HAProxy's own log would repeat it.
-        HAOP_PARENT=$$ "$@" -db -f "$HAOP_STATE/haproxy.cfg" 2>"$HAOP_STATE/errors" &
+        HAOP_PARENT=$$ "$@" -db -f "$config" 2>"$errors" &
         server=$!
         if wait "$server" || [ "$?" -le 128 ]; then break; fi
         log_line WARNING 'HAProxy was killed: start it again'
     done
-    log_line FATAL "HAProxy has ended: $(grep ALERT "$HAOP_STATE/errors" | head -n 2)" >&2
-    exit 1
+    log_line FATAL "HAProxy has ended: $(grep ALERT "$errors" | head -n 2)" >&2
 }
 
 hold() { echo "$(($(date +%s) + $1))" >"$HAOP_STATE/hold"; }
 resume() { rm -f "$HAOP_STATE/hold"; }
 forget() { date +%s >"$HAOP_STATE/forget"; }
 check() { query 127.0.0.1 "$HAOP_PORT" 'SELECT pg_is_in_recovery()'; }
-settings() { echo "$HAOP_SCRIPT $HAOP_ALLOW"; }
+settings() { echo "$HAOP_SCRIPT $HAOP_ALLOW ${HAOP_CA_UNTIL:-}"; }
 
 case ${1:-serve} in
     admit | check | forget | hold | resume | say | serve | settings | stopped | stopping)

@@ -59,9 +59,15 @@ serve() {
     exit 1
 }
 
+check() {  # as the application; prints whether its transactions are read-only
+    PGUSER=$(sed -n 1p "$HAOP_SECRETS/application") PGPASSWORD=$(sed -n 2p "$HAOP_SECRETS/application") \
+        PGDATABASE=$HAOP_DATABASE PGOPTIONS='' PGSSLMODE=verify-full PGSSLROOTCERT=$HAOP_SECRETS/ca.crt \
+        timeout 5 "$(find_psql)" -XAtqw -h 127.0.0.1 -p "$HAOP_PORT" -c 'SHOW transaction_read_only'
+}
+
 pgbouncer=$(command -v pgbouncer || echo /usr/sbin/pgbouncer)
 if [ ! -x "$pgbouncer" ]; then log_line FATAL 'pgbouncer is missing: install its package' >&2; exit 78; fi
 case ${1:-serve} in
-    hold | expire | forget | resume | pools | serve | version) action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
+    check | hold | expire | forget | resume | pools | serve | version) action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
     *) log_line FATAL "unknown command: $1" >&2; exit 78 ;;
 esac

@@ -3,6 +3,7 @@
 import tomllib
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -65,9 +66,17 @@ def test_bad_key_is_refused(project: Project, line: str, error: str) -> None:
         edited(project, "max_wal_size =", line)
 
 
-def test_this_machine_says_nothing_about_hosts(project: Project) -> None:
-    spec = specification(project.root, InitOptions(engine="patroni", postgres=17), "hosts")
+def test_hosts_are_asked_for_their_memory_and_a_silent_one_gives_no_sizing(project: Project, monkeypatch) -> None:
+    hosts = tuple(f"h{n}=unix:///nonexistent/h{n}.sock,10.0.0.{n}" for n in (1, 2, 3))
+    spec = specification(project.root, InitOptions(engine="patroni", postgres=17, hosts=hosts, nodes=4), "hosts")
     assert sizing.measure(spec, project.root) is None
+
+    def connect(address):
+        gibibytes = {"h1": 12, "h2": 8, "h3": 16}[Path(address).stem]
+        return SimpleNamespace(info=lambda: {"MemTotal": gibibytes * 2**30}, close=lambda: None)
+
+    monkeypatch.setattr("haop.docker.engine.connect", connect)
+    assert for_machine(sizing.measure(spec, project.root), 4) == {"shared_buffers": "1536MB"}, "h1 has two nodes"
 
 
 @pytest.mark.parametrize(

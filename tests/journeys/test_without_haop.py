@@ -1,10 +1,8 @@
 """A stack that only Docker Compose has started outlives haop, its folder, a power cut and its primary."""
 
 import json
-import os
 import re
 import shutil
-import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,10 +20,10 @@ from tests.applications.writers import writing
 from tests.compose.stacks import docker
 from tests.conftest import require_hosts
 from tests.hosts import lab
+from tests.journeys.owner import DOCKERD, Shell
 from tests.monitoring.receiver import Receiver
 
 IMAGE = "postgres:18"
-DOCKERD = ("dockerd", "--storage-driver", "overlay2")  # with bridges, unlike that of a host of Patroni
 ROOT = Path(__file__).parents[2]
 
 
@@ -81,20 +79,10 @@ def images():
     return [IMAGE, *tags]
 
 
-class Owner:
-    """A shell on the host."""
+class Owner(Shell):
+    """One with a copy of haop that can be deleted."""
 
-    def __init__(self, host, folder):
-        self.host, self.folder, self.cluster_id = host, folder, ""
-
-    def run(self, *argv, **variables):
-        command = (*self.host.inside, "env", f"--chdir={self.folder}", *argv)
-        environment = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"} | variables
-        done = subprocess.run(
-            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
-        )
-        assert done.returncode == 0, f"{argv}: {done.stdout}{done.stderr}"
-        return done.stdout.strip()
+    cluster_id = ""
 
     def install_haop(self):
         for name in ("haop", "templates", "compose"):

@@ -345,7 +345,10 @@ TABLE = [
 
 @pytest.mark.quick
 def test_table_has_every_alert():
-    assert sorted(name for row in TABLE for name in row.titles) == sorted(alert.name for alert in ALERTS)
+    elsewhere = ["HaopHostSilent"]  # it needs several machines: tests/hosts/test_no_single_host.py
+    assert sorted([*elsewhere, *(name for row in TABLE for name in row.titles)]) == sorted(
+        alert.name for alert in ALERTS
+    )
 
 
 @pytest.mark.matrix_only

@@ -7,6 +7,7 @@ import socket
 from pathlib import Path
 
 import psutil
+import psycopg
 import pytest
 
 from haop.cluster import Cluster
@@ -148,6 +149,26 @@ def test_a_running_cluster_is_operated_and_restored(commit, runtime):
 def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
     require_compose()
     operate_and_restore(commit, "hosts")
+
+
+@pytest.mark.matrix_only
+def test_endpoint_over_hosts_of_the_last_release_works_until_it_is_replaced():
+    require_compose()
+    with released([*RELEASES][-1]) as old, project_of(old, "hosts") as project:
+        append(project / "haop.toml", f"[endpoint]\nport = {(port := support.free_ports(2))}")
+        start(old, project)
+
+        def through_endpoint():
+            cluster = Cluster.of(load(project))
+            with psycopg.connect(**cluster.accounts.application.parameters(), host="127.0.0.1", port=port) as session:
+                assert session.execute("SELECT pg_is_in_recovery()").fetchone() == (False,)
+            return cluster.runtime.state("proxy-here").image.partition(":")[0]
+
+        healthy_primary(project, "status")
+        CURRENT.run(project, "up", code=None)  # nobody agrees to the restarts
+        assert through_endpoint() == "haproxy"
+        healthy_primary(project, "up", "--yes")
+        assert through_endpoint() == "haop-endpoint"
 
 
 @pytest.mark.differs("compose", cases="4fa7e4e")  # a fence that a release left in a volume

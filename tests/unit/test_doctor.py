@@ -446,6 +446,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
         "db2",
         "cannot connect to port 2380 of etcd-h1: timed out",
     ),
+    ("large-packets-dropped", outlook("db2", narrow=("10.0.0.1",)), E, "db2", "reach 10.0.0.1, but large ones do not"),
     ("packages-differ", outlook("db2", packages={"libc6": "2.41"}), W, "db2", "differ: libc6 2.36 and 2.41"),
     ("no-watchdog", spec(durability=Durability.ASYNC), I, None, "acknowledges writes for some seconds"),
     ("watchdog-unusable", watchdog("db2", "missing"), W, "db2", "does not have /dev/watchdog"),

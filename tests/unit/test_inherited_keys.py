@@ -23,6 +23,7 @@ KEYS = [
     ("backup.keep", "6mo", MOVE),
     ("backup.minimum", 5, MOVE),
     ("backup.repository", "/mnt/cañón [1]/production", MOVE),
+    ("backup.second_host", "c", NEITHER, HOSTS),
     ("backup.test_every", "1d", MOVE),
     ("backup.times", ["01:00", "13:30"], MOVE),
     ("backup.zero_loss", True, NEITHER, COMPOSE),
@@ -49,14 +50,15 @@ KEYS = [
     ("database.extensions", ["citext"], BOTH),
     ("database.name", "shop", BOTH),
     ("database.owner", "clerk", BOTH),
-    ("database.require_tls", False, ("copy",), COMPOSE, LOCAL),
+    ("database.require_tls", False, BOTH, COMPOSE),
+    ("database.require_tls", False, ("copy",), LOCAL),
     ("drills.every", "9d", MOVE),
-    ("endpoint.allow", ["10.9.0.0/24"], NEITHER, COMPOSE),
-    ("endpoint.enabled", True, ("copy",), COMPOSE),
-    ("endpoint.listen", "10.9.0.1", NEITHER, COMPOSE),
-    ("endpoint.port", 7450, NEITHER, COMPOSE),
+    ("endpoint.allow", ["10.9.0.0/24"], MOVE, COMPOSE),
+    ("endpoint.enabled", True, BOTH, COMPOSE),
+    ("endpoint.listen", "10.9.0.1", MOVE, COMPOSE),
+    ("endpoint.port", 7450, MOVE, COMPOSE),
     ("endpoint.replica_port", 7460, NEITHER, COMPOSE),
-    ("endpoint.service", "postgres", NEITHER, COMPOSE),
+    ("endpoint.service", "postgres", MOVE, COMPOSE),
     ("endpoint.stop_with_stack", True, NEITHER, COMPOSE),
     ("etcd.hosts", ["a"], NEITHER, HOSTS),
     ("etcd.port", 3379, NEITHER, HOSTS),
@@ -221,7 +223,7 @@ def test_copy_has_no_backup_destination_alert_address_or_heartbeat(folder, deplo
         (COMPOSE, {"postgres.parameters.max_wal_senders": 5}, "backup", None),
         (COMPOSE, {"postgres.parameters.max_wal_senders": 5}, "offsite", None),
         (COMPOSE, {"objectives.write_recovery": "5s"}, "objectives.write_recovery", "30s"),
-        (COMPOSE, {"database.require_tls": None}, "database.require_tls", True),
+        (LOCAL, {"database.require_tls": None}, "database.require_tls", True),
         (COMPOSE, {"web.build": None, "web.image": "shop"}, "web", None),
         (HOSTS, {}, "patroni.fast_failover", None),
     ],
@@ -233,6 +235,12 @@ def test_value_that_does_not_fit_the_hosts_is_named_and_not_refused(
     new, lines = moved(source(folder, deployment, changes), nodes=4)
     assert value_of(new, key) == expected
     assert [line for line in lines if line.lstrip("[").startswith(key)]
+
+
+def test_new_cluster_has_a_second_repository_unless_it_has_an_offsite_copy(folder):
+    no_store = {key: None for key, *_ in KEYS if key.startswith("offsite.")}
+    new, _ = moved(source(folder, COMPOSE, no_store))
+    assert [new.spec.host_of(name) for name in ("backup", "backup-h2")] == ["h1", "h2"]
 
 
 def test_clusters_on_one_machine_do_not_share_a_repository(folder):

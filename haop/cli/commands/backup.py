@@ -237,9 +237,8 @@ def keep(ctx: typer.Context, backup: IdArgument) -> None:
       haop backup keep 20260131T030000Z
     """
     from haop.backup import commands
-    from haop.backup.service import BackupService
 
-    commands.mark(BackupService.of(open_cluster(ctx)), backup, kept=True)
+    commands.mark(open_cluster(ctx), backup, kept=True)
 
 
 @app.command()
@@ -251,9 +250,8 @@ def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
       haop backup unkeep 20260131T030000Z
     """
     from haop.backup import commands
-    from haop.backup.service import BackupService
 
-    commands.mark(BackupService.of(open_cluster(ctx)), backup, kept=False)
+    commands.mark(open_cluster(ctx), backup, kept=False)
 
 
 @app.command()
@@ -274,11 +272,11 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
         confirm(f"Remove the backups {', '.join(expired)}?", assume=yes)
 
     cluster = open_cluster(ctx)
-    service = BackupService.of(cluster)
+    services = BackupService.all_of(cluster)
     if findings := commands.keep_findings(cluster.project.spec):
         warn(findings[0].message, findings[0].hint)
         return
-    removed = commands.prune(service, ask)
+    removed = commands.prune(services, ask)
     OUT.print(f"removed {', '.join(removed)}" if removed else "all backups are needed", soft_wrap=True)
 
 

@@ -7,6 +7,7 @@ import typer
 
 from haop.cli.help import HabitGroup
 from haop.cli.options import JsonOption, load_project, open_cluster
+from haop.model.config import limits
 
 if TYPE_CHECKING:
     from haop.guard.boot import Installed
@@ -66,7 +67,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     cluster = open_cluster(ctx)
     project = cluster.project
     if not cluster.deployment.has_guard:
-        raise Refused("no guard runs here: Patroni fails over by itself, unless it is paused", hint="haop status")
+        raise Refused(limits.GUARD.reason, hint=limits.GUARD.instead)
     guard, idle_reason = process.running_guard(project), guard_hold.reason(project)
     newest = (event for event in project.newest_events() if event.action.startswith("guard"))
     events = [*islice(newest, 5)][::-1]
@@ -141,13 +142,12 @@ def pause(
 
     cluster = open_cluster(ctx)
     project = cluster.project
-    if not cluster.deployment.has_guard:
-        if duration:
-            raise Refused("Patroni's pause has no end", hint="omit --for; to end it: haop guard resume")
-        cluster.engine.pause(on=True)
-        OUT.print("Patroni is paused: no automatic failover until haop guard resume")
-        return
     seconds = values.duration("--for", duration) if duration else None
+    if not cluster.deployment.has_guard:
+        cluster.engine.pause(on=True, seconds=seconds)
+        end = f"for {duration}" if duration else "until haop guard resume"
+        OUT.print(f"Patroni is paused: no automatic failover {end}")
+        return
     try:
         paused = guard_hold.pause(project, seconds, why)
     except OverflowError as error:

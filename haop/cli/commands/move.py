@@ -10,7 +10,7 @@ import typer
 
 from haop.cli.commands.setup import ALLOW_REMARK, HostOption
 from haop.cli.help import HabitGroup
-from haop.cli.options import YesOption, confirm, confirm_in_person, open_cluster
+from haop.cli.options import YesOption, confirm, confirm_in_person, folder, open_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -47,7 +47,8 @@ def move(
     """Move this cluster to several hosts, without losing a write; or back.
 
     The new cluster begins as a copy. Then writes stop for some seconds: the old primary shuts down, and the new
-    cluster is promoted with all of its data. The old one is kept. Applications need the new addresses.
+    cluster is promoted with all of its data. The old one is kept. An adopted application keeps its service and its
+    settings; other applications need the new addresses.
 
     The new project gets this one's configuration, with backups and alerts. Each difference is printed
     before writes stop.
@@ -68,6 +69,7 @@ def move(
         raise Refused("--accept-loss is an option of --back", hint="haop move --back --accept-loss")
     if back and (to or nodes or host):
         raise Refused("--back takes no folder, nodes or hosts: it returns to this cluster", hint="haop move --back")
+    _choose_source(ctx, to, back=back)
     cluster = open_cluster(ctx, changing="move")
     if not (back or to):
         hint = "name a folder for the new cluster: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1"
@@ -112,6 +114,24 @@ def cnpg(
     typer.echo(export.cnpg(open_cluster(ctx), physical=physical), nl=False)
 
 
+def _choose_source(ctx: typer.Context, to: Path | None, *, back: bool) -> None:
+    """An application's folder stands for the new cluster once its service leads there; the move is the old one's."""
+    from haop import project
+    from haop.project import moved
+
+    start = folder(ctx).resolve()
+    current = project.find(start)
+    if start.is_relative_to(current) or not (back or (to and to.resolve() == current)):
+        return
+    if not (new := project.load(current)).spec.hosts:
+        return
+    arrival = moved.arrival(new)
+    for other in (root for root in project.adopted_projects(start) if root != current):
+        departure = moved.departure(project.load(other))
+        if (departure and departure.to == str(current)) or (arrival and arrival.origin == str(other)):
+            ctx.find_root().obj = other
+
+
 def _move(
     old: "Cluster", new: "Cluster", locked: "Cluster", ask: "Callable[[], None]", reasons: "Mapping[str, str]"
 ) -> None:
@@ -125,9 +145,9 @@ def _move(
     _print_differences(old, new, reasons)
     for slot in operation.uncopied_slots(old):
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
-    if (hosts := new.project.spec.hosts) and hosts.allow == ():
+    if (hosts := new.project.spec.hosts) and hosts.allow == () and not new.project.spec.guest:
         ERR.print(f"in {new.project.root} {ALLOW_REMARK}", style="yellow", soft_wrap=True)
-    elif hosts and hosts.allow:
+    elif hosts and hosts.allow and not new.project.spec.guest:
         admits = f"{new.project.root} admits clients only from its hosts and {', '.join(hosts.allow)}"
         ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
     other, tolerated = (new, services.NEW_REPOSITORY_FINDINGS) if locked is old else (old, ())

@@ -126,7 +126,7 @@ def join(
 
     Over several hosts, run it in a copy of the project folder, as git has it. It reads what git does not hold, .env and
     the keys of the cluster's authority, over ssh from one of the hosts, and admits this machine's address in
-    pg_hba.conf.
+    pg_hba.conf. In a copy of an adopted application's folder it also provides the database service on this machine.
 
     \b
     Examples:
@@ -140,6 +140,10 @@ def join(
     start = (folder(ctx) / directory).resolve()
     become_owner(start)
     done = join(start, name)
+    if done.project.spec.guest:
+        service = done.project.spec.adopted_service
+        OUT.print(f"on this machine {service} leads to {done.project.spec.name}; next: docker compose up --detach")
+        return
     if done.host:
         OUT.print(f"read .env and the cluster's authority from {done.host}; next: haop status")
         return

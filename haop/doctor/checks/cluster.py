@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterator
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Group, Results, Symptom
 from haop.model.finding import NOT_EXAMINED, Finding, Gap
-from haop.pooler.config import poolers
 
 _SECOND_PRIMARY = "An old primary that starts again accepts writes that no other node has."
 _WAL_REMOVED = "A standby whose WAL was removed can never catch up."
@@ -75,18 +74,6 @@ def _role_gaps(facts: Facts) -> Iterator[Gap]:
     yield from facts.role_gaps()
 
 
-def _pooler_gaps(facts: Facts) -> Iterator[Gap]:
-    yield from _status_gaps(facts)
-    if facts.spec.hosts and poolers(facts.spec.sidecars):
-        yield Gap("over several hosts each pooler answers only on its own host")
-
-
-def _endpoint_gaps(facts: Facts) -> Iterator[Gap]:
-    yield from _status_gaps(facts)
-    if facts.spec.hosts and facts.spec.endpoint:
-        yield Gap("over several hosts haop does not connect through the endpoints")
-
-
 def _primary_gaps(facts: Facts) -> Iterator[Gap]:
     yield from facts.primary_gaps()
 
@@ -123,10 +110,10 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("application-refused", "the application can connect", _LOCKED_OUT, _primary_gaps),
     _check("application-read-only", "the application can write", _LOCKED_OUT, _primary_gaps),
     _check("role-hindered", "haop's own roles can connect", _LOCKED_OUT, _primary_gaps),
-    _check("endpoint-refused", "the endpoint leads to the primary", _ENDPOINT, _endpoint_gaps),
-    _check("endpoint-restarted", "the endpoint has not died lately", _ENDPOINT, _endpoint_gaps),
+    _check("endpoint-refused", "the endpoint leads to the primary", _ENDPOINT),
+    _check("endpoint-restarted", "the endpoint has not died lately", _ENDPOINT),
     _check("writes-to-standby", "no application writes to a standby", _ONE_HOST, _primary_gaps),
-    _check("pooler-refused", "the application can write through the pooler", _POOLED, _pooler_gaps),
+    _check("pooler-refused", "the application can write through the pooler", _POOLED),
     _check("pooler-superuser", "the pooler accepts the application's role", _SUPERUSER),
     _check("files-put-back", "the adopted volume has the cluster's own files", _OWNER),
     _check("volume-incomplete", "the stopped volume has every commit", _OWNER),
@@ -214,6 +201,7 @@ CLUSTER: tuple[Check[Facts], ...] = (
         "One failed disk would lose the database and its backups.",
     ),
     _check("backup-none", "a backup can be restored", _BACKUP),
+    _check("backup-one-host", "the backups outlive a host", "A lost host would take them with it.", runtime="hosts"),
     _check("backup-anew", "all earlier backups are there", "A disk that is not mounted looks like an empty folder."),
     _check("backup-behind", "the archive has the newest WAL", "What is not archived cannot be restored."),
     _check("backup-failed", "the last backup succeeded", _BACKUP),

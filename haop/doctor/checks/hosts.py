@@ -128,6 +128,25 @@ def host_port_closed(facts: Facts) -> Results:
 
 
 @_check(
+    "large-packets-dropped",
+    "large packets get from host to host",
+    why="Connections open, and then hang in a TLS handshake, a clone or a large result.",
+)
+def large_packets_dropped(facts: Facts) -> Results:
+    """Paths whose MTU is lower than the sender knows, as in a VPN whose ICMP messages are filtered."""
+    for node, probe in facts.node_probes.items():
+        if isinstance(probe, Gap):
+            yield probe
+            continue
+        for address in probe.narrow:
+            yield error(
+                f"small packets of {node} reach {address}, but large ones do not",
+                node=node,
+                hint="lower the MTU of that network's interface on each host, as in: ip link set wg0 mtu 1280",
+            )
+
+
+@_check(
     "packages-differ",
     "all nodes run the same programs",
     why="After a failover another C library may sort text differently: indexes are silently wrong then.",
@@ -199,6 +218,7 @@ HOSTS: tuple[Check[Facts], ...] = (
     timeline_unknown,
     host_latency,
     host_port_closed,
+    large_packets_dropped,
     packages_differ,
     no_watchdog,
     watchdog_unusable,

@@ -9,6 +9,7 @@ from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.endpoint.config import PrimaryEndpoint
 from haop.guard import process
+from haop.model.config import limits
 from haop.model.service import State
 from haop.project import guard_hold
 from haop.system import pids
@@ -214,6 +215,8 @@ class EndpointKilled(Drill):
     witnesses = (Source.RUNTIME,)
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
+        if cluster.project.spec.hosts:
+            return limits.ENDPOINT_KILLED.reason
         if _ENDPOINT not in cluster.project.spec.sidecars:
             return "this machine has no endpoint"
         guarded = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)

@@ -13,7 +13,6 @@ from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Outcome, Restoration
 from haop.drills.stage import Stage
 from haop.errors import HaopError, Refused
-from haop.model.settings import ARCHIVE
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK
@@ -51,13 +50,13 @@ class Restore(Drill):
 
 def _restore_and_verify(stage: Stage) -> Restoration:
     """Create a restore point, let the clients write for another second, then restore a copy up to that point."""
-    primary = stage.ledger.old_primary
+    primary, slot = stage.ledger.old_primary, BackupService.of(stage.cluster).archive.slots[0]
     with connected(stage.cluster.runtime.endpoint(primary), stage.cluster.accounts.admin) as connection:
         before = time.monotonic()
         target = replication.restore_point(connection, "haop drill")
         after = time.monotonic()
         wait_until(
-            lambda: replication.has_sent(connection, ARCHIVE, target),
+            lambda: replication.has_sent(connection, slot, target),
             deadline=_ARCHIVE_SECONDS,
             pause=0.02,
             waiting_for="the archive to receive the target",

@@ -25,11 +25,13 @@ from haop.engines.patroni import (
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client
+from haop.model.config.hosts import TUNNEL
 from haop.model.service import Kind, Service, State
 from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error, remedy
 from haop.postgres import settings
 from haop.project import guard_hold
 from haop.project.audit import record
+from haop.runtimes.hosts.deployment import Orphan
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -93,9 +95,14 @@ class Converging:
             )
         started += etcd_members.converge(nodes, self._services, self._progress)
         for orphan in nodes.hosts.orphan_finder.find():
-            if not orphan.has_data:
+            if not (orphan.has_data or self._is_needed_tunnel(orphan)):
                 nodes.runtime.remove(nodes.hosts.name_of(orphan))
         return (*started, *self.start(Kind.SIDECAR))
+
+    def _is_needed_tunnel(self, orphan: Orphan) -> bool:
+        """Without `hosts.tunnels` it goes with the first `haop up` after the restart of the endpoints."""
+        nodes = self._nodes
+        return orphan.service.startswith(TUNNEL) and not nodes.spec.hosts.tunnels and nodes.hosts.has_tunnel_users()
 
     def _require_unpaused(self) -> None:
         """A paused Patroni neither starts nor promotes a server."""
@@ -109,8 +116,10 @@ class Converging:
         nodes = self._nodes
         for orphan in nodes.hosts.orphan_finder.find():
             if (
-                orphan.service in nodes.spec.sidecars or orphan.service not in features.sidecar_names()
-            ) and orphan.is_running:
+                (orphan.service in nodes.spec.sidecars or orphan.service not in features.sidecar_names())
+                and orphan.is_running
+                and not self._is_needed_tunnel(orphan)
+            ):
                 name = nodes.hosts.name_of(orphan)
                 with self._progress.step(f"stop {name}, which is not in haop.toml"):
                     nodes.runtime.stop(name)
@@ -199,6 +208,8 @@ class Converging:
             # Patroni reloads only later, and truncates the server's files before it writes them: so the server first.
             settings.reload_stale(node.endpoint, nodes.accounts.admin)
             self._reload(node.name)
+        if nodes.spec.hosts.tunnels:  # the endpoint's clients need their lines
+            nodes.hosts.await_access_rules(primary)
 
     def verify(self) -> None:
         """Wait until every running standby streams, and replays a token."""

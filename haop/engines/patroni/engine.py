@@ -13,6 +13,7 @@ from haop.engines.patroni import (
     findings,
     host_changes,
     move,
+    pause_timer,
     restart,
     restore,
     roles,
@@ -71,12 +72,15 @@ class PatroniEngine(PatroniNodes):
         finally:
             self.lock.release()
 
-    def pause(self, *, on: bool) -> None:
+    def pause(self, *, on: bool, seconds: float | None = None) -> None:
         """Use Patroni's maintenance mode, which is stored in etcd and so applies to every operator."""
+        if seconds:
+            pause_timer.start(self, seconds)
+        changes = {"pause": on or None, pause_timer.FLAG: bool(seconds) or None}
         try:
-            self.request(self.any_member(), "/config", {"pause": on or None}, method="PATCH")
+            self.request(self.any_member(), "/config", changes, method="PATCH")
         except ConnectionFailed:
-            dynamic_configuration.change(self, {"pause": on})
+            dynamic_configuration.change(self, changes)
         record(self.project, "guard pause" if on else "guard resume", "Patroni, for every operator")
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
@@ -131,6 +135,9 @@ class PatroniEngine(PatroniNodes):
     def guard_operations(self) -> None:
         """None: the guard must not compete with Patroni's failover."""
         return None
+
+    def has_lost(self, node: str) -> bool:
+        return restore.has_lost(self, node)
 
     def activate_restored_data(self, node: str, primary: str) -> tuple[str, str]:
         """Starts etcd first: it may be down after a total loss."""

@@ -11,7 +11,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converge import Converging
 from haop.engines.patroni.services import standby_of
 from haop.errors import HaopError, Refused
-from haop.model.config.hosts import PACES, PROXY
+from haop.model.config.hosts import PACES
 from haop.model.config.sections import layout
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, Kind
@@ -71,8 +71,7 @@ def _start(nodes: PatroniNodes, progress: Progress) -> None:
     nodes.hosts.orphan_finder.record_hosts()
     nodes.runtime.create(services, progress.step)
     # The old cluster still has the backups and the alerts; and on a machine that both use, their ports.
-    later = {*nodes.spec.sidecars, *(f"{PROXY}{host.name}" for host in nodes.spec.hosts.machines)}
-    own = {name: service for name, service in services.items() if name not in later}
+    own = {name: service for name, service in services.items() if name not in nodes.spec.sidecars}
     converging = Converging(nodes, own, progress)
     converging.start_etcd()
     if (source := moved.source(nodes.project)) and dynamic_configuration.read(nodes):

@@ -7,7 +7,7 @@ written to etcd first: the next `haop up`, from any machine, completes it before
 import shlex
 from pathlib import PurePosixPath
 
-from haop.engines.patroni import election
+from haop.engines.patroni import election, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import run_on_volume
@@ -22,6 +22,13 @@ from haop.system.clock import SYSTEM_CLOCK
 _STATE_KEYS = ("leader", "status", "sync", "history", "failover", "failsafe")  # Patroni's keys
 # The clone needs the space of the deleted data. The dots keep the Docker client from timing out.
 _DELETE = 'while sleep 3; do echo .; done & rm -rf "$PGDATA.old"; kill "$!"'
+
+
+def has_lost(nodes: PatroniNodes, node: str) -> bool:
+    """Implements `Restorable`: its host does not answer, nor does its server, and its key in etcd has expired."""
+    if nodes.runtime.state(node).state is not State.UNKNOWN:
+        return False
+    return node not in {*survey.read(nodes).members, *(each.name for each in nodes.observe().reachable)}
 
 
 def activate_restored_data(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]:
@@ -51,6 +58,9 @@ def complete(nodes: PatroniNodes) -> None:
         return
     primary, keep = plan["primary"], f'if [ ! -d "{plan["aside"]}" ]; then mv "$PGDATA" "{plan["aside"]}"; fi'
     order = sorted((node.name for node in nodes.spec.nodes), key=lambda name: name == primary)
+    # When such a node returns, it finds a later timeline, and is rewound.
+    lost = [name for name in order if name not in {primary, plan["node"]} and has_lost(nodes, name)]
+    order = [name for name in order if name not in lost]
     for name in order:  # the primary last, to prevent a failover
         runtime.stop(name)
     if left := [name for name in order if runtime.state(name).state not in {State.STOPPED, State.ABSENT}]:
@@ -66,8 +76,9 @@ def complete(nodes: PatroniNodes) -> None:
     client.put(members, tls, nodes.key("initialize"), plan["system"])
     if client.read(members, tls, nodes.key("config")) is None:
         client.write(members, tls, nodes.key("config"), dynamic(nodes.spec))
-    client.write(members, tls, nodes.key(election.ABANDONED_KEY), dict.fromkeys(election.removed_nodes(nodes)))
-    marks = (f"losses/primary/{name}" for name in order)  # haop.agent.last_primary: these data are not lost
+    abandoned = dict.fromkeys((*election.removed_nodes(nodes), *lost))
+    client.write(members, tls, nodes.key(election.ABANDONED_KEY), abandoned)
+    marks = (f"losses/primary/{name}" for name in (*order, *lost))  # haop.agent.last_primary: these data are not lost
     for name in (*_STATE_KEYS, *marks, "restoring"):
         client.delete(members, tls, nodes.key(name))
 

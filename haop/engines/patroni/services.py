@@ -1,21 +1,33 @@
-"""The services of a Patroni cluster with their configuration files: etcd members, nodes, watchers and proxies."""
+"""The services of a Patroni cluster with their configuration files: etcd members, nodes, watchers and tunnels."""
 
 import hashlib
 import json
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
 from haop import features
 from haop.etcd import https
 from haop.model import admission, authentication
-from haop.model.config.endpoint import EVERY_ADDRESS, WAIT_SECONDS
-from haop.model.config.hosts import ETCD_VERSION, PACES, PROXY, SOCKET, VOTER, WATCHDOG, WATCHER, HostSpec
-from haop.model.config.sections import layout
+from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
+from haop.model.config.hosts import (
+    ALL_ADDRESSES,
+    ETCD_VERSION,
+    PACES,
+    SOCKET,
+    TUNNEL,
+    TUNNEL_PORT_OFFSET,
+    VOTER,
+    WATCHDOG,
+    WATCHER,
+    HostSpec,
+)
+from haop.model.config.sections import layout, max_connections
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.model.versions import VERSIONS
+from haop.postgres.roles import READER
 from haop.project import Secrets, certificates, rendering
 from haop.runtimes.hosts.init_scripts import FAILURE
 from haop.system import package
@@ -27,6 +39,7 @@ _INITIAL_SETTINGS = "haop-initial.conf"  # in the data directory: the settings t
 _FILES = PurePosixPath("/etc/haop")
 PROXY_IMAGE = "haproxy:3.2"
 _HAPROXY = "99"  # the user haproxy of the official image
+_SPARE_CONNECTIONS = 2000  # of a tunnel: handshakes, cancel requests, and those that the server will refuse
 _POSTGRES = "999"  # the user postgres of the official image
 # A container of an older image gets the new patroni.yml, too, and must still be promoted.
 _PRE_PROMOTE = "sh -c '[ ! -x /opt/haop/pre_promote.py ] || exec /opt/haop/pre_promote.py'"
@@ -44,7 +57,7 @@ _SHARED = {
 def services(
     spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | None = None, *, new: bool = False
 ) -> Mapping[str, Service]:
-    """The etcd members, then the nodes, the watchers and the proxies.
+    """The etcd members, then the nodes, the watchers and the tunnels.
 
     Args:
         spec: the cluster.
@@ -55,12 +68,11 @@ def services(
     """
     voters = {f"{VOTER}{name}": _voter(spec, spec.hosts.host(name), tls) for name in spec.hosts.voters}
     watchers = {f"{WATCHER}{name}": _watcher(spec, spec.hosts.host(name), secrets, tls) for name in spec.watched_hosts}
-    proxied = spec.hosts.machines if spec.endpoint else ()
     return {
         **voters,
         **{node.name: _node(spec, node, secrets, tls, source, new=new) for node in spec.nodes},
         **watchers,
-        **{f"{PROXY}{host.name}": _proxy(spec, host, tls) for host in proxied},
+        **{f"{TUNNEL}{name}": _tunnel(spec, spec.hosts.host(name), tls) for name in spec.tunnel_hosts},
     }
 
 
@@ -75,6 +87,7 @@ def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
         port=port,
         listens_on=port,
         volume=Volume(target="/data"),
+        environment={"HAOP_CA_UNTIL": certificates.last_year(files["ca.crt"])},  # etcd never reloads its trust
     )
 
 
@@ -125,7 +138,7 @@ def _node(
     files = {
         "patroni.yml": json.dumps(settings, indent=1),
         "postgresql.conf": f"include_if_exists '{initial}'\n{rendered['postgresql.conf']}",
-        "superuser_password": secrets.postgres_password,  # for a restore, and for init scripts
+        "superuser_password": secrets.admin_password,  # for a restore, and for init scripts
         **_new_cluster(spec, secrets),
         **_certificate(tls, node.name, host.address, _endpoint_names(spec)),
     }
@@ -223,24 +236,21 @@ def _fast_failover(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
     return {"fast_failover": {"node": node.name, "prefix": f"/haop/{spec.name}/", "api": api, "ttl": ttl}}
 
 
-def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
-    """The HAProxy endpoint of a host. It finds the primary through Patroni's REST API."""
-    assert spec.endpoint
-    name = f"{PROXY}{host.name}"
+def _tunnel(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
+    """An HAProxy that ends the endpoints' mutual TLS. The nodes see its sessions as those of their own host."""
+    name, nodes = f"{TUNNEL}{host.name}", [node for node in spec.nodes if node.host == host.name]
     own = _certificate(tls, name, host.address)
-    servers = [
+    settings = rendering.tunnel(
         {
-            "name": node.name,
-            "address": spec.hosts.host(spec.host_of(node.name)).address,
-            "port": node.port,
-            "rest": https.port_of(node),
+            "nodes": nodes,
+            "listen": host.listen_address,
+            "local": LOOPBACK if host.listen_address == ALL_ADDRESSES else host.listen_address,
+            "offset": TUNNEL_PORT_OFFSET,
+            "connections": len(nodes) * (max_connections(spec.parameters) + _SPARE_CONNECTIONS),
+            "files": str(_FILES),
         }
-        for node in spec.nodes
-    ]
-    values = {"endpoint": spec.endpoint, "servers": servers, "files": str(_FILES), "wait_seconds": WAIT_SECONDS}
-    files = rendering.haproxy(values)
-    settings = "".join(files.values())
-    files |= {"ca.crt": own["ca.crt"], "proxy.pem": own["node.crt"] + own["node.key"]}
+    )
+    files = {"haproxy.cfg": settings, "ca.crt": own["ca.crt"], "tunnel.pem": own["node.crt"] + own["node.key"]}
     return Service(
         name=name,
         image=PROXY_IMAGE,
@@ -252,7 +262,10 @@ def _proxy(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
         command=("haproxy", "-W", "-db", "-f", str(_FILES / "haproxy.cfg")),
         secrets={PurePosixPath(path): text for path, text in files.items()},
         # Changed settings make the container outdated, so `up` asks before it disconnects sessions.
-        environment={"HAOP_SETTINGS": hashlib.sha256(settings.encode()).hexdigest()[:12]},
+        environment={
+            "HAOP_SETTINGS": hashlib.sha256(settings.encode()).hexdigest()[:12],
+            "HAOP_CA_UNTIL": certificates.last_year(own["ca.crt"]),
+        },
     )
 
 
@@ -296,7 +309,7 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
     """The `postgresql` section of patroni.yml: the server's settings, authentication and pg_hba.conf."""
     verification = {"sslmode": "verify-full", "sslrootcert": str(_FILES / "ca.crt")}
     accounts = {
-        "superuser": ("postgres", secrets.postgres_password),
+        "superuser": (secrets.admin_user, secrets.admin_password),
         "replication": (secrets.replication_user, secrets.replication_password),
         "rewind": (secrets.rewind_user, secrets.rewind_password),
     }
@@ -330,14 +343,28 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
             "local all all scram-sha-256",
             "local replication all scram-sha-256",  # without it no standby knows its timeline
             *(line for line in access.splitlines() if line and not line.startswith("#")),
+            *_endpoint_access(spec, secrets),
         ],
     }
 
 
+def _endpoint_access(spec: ClusterSpec, secrets: Secrets) -> Iterator[str]:
+    """The lines of pg_hba.conf for endpoints. A session without TLS never leaves the host of its tunnel."""
+    if not spec.require_tls:
+        users = (secrets.admin_user, secrets.replication_user, secrets.rewind_user, secrets.monitor_user)
+        own = (*(user for user in users if user != spec.owner), READER, authentication.POOLER, authentication.EXPORTER)
+        yield "hostnossl all " + ",".join(f'"{user}"' for user in own) + " all reject"
+        yield "hostnossl all all samehost scram-sha-256"
+    if spec.adopted_service:  # it asks each node for its role, from a network that only Docker knows
+        yield f'hostssl postgres "{secrets.monitor_user}" all scram-sha-256 clientcert=verify-ca'
+
+
 def _endpoint_names(spec: ClusterSpec) -> list[str]:
     """The endpoint's addresses. TLS terminates at the servers, so their certificates must name each of them."""
-    is_public = spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS
-    return [host.address for host in spec.hosts.machines] if is_public else []
+    if not spec.endpoint:
+        return []
+    hosts = spec.hosts.machines if spec.endpoint.listen == EVERY_ADDRESS else ()
+    return [*spec.endpoint.names, *(host.address for host in hosts)]
 
 
 def _certificate(tls: Path, name: str, address: str, names: Sequence[str] = ()) -> dict[str, str]:

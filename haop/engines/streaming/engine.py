@@ -43,7 +43,7 @@ class StreamingEngine(Members):
         """No lock: the project's local lock is enough on one machine."""
         return nullcontext()
 
-    def pause(self, *, on: bool) -> None:
+    def pause(self, *, on: bool, seconds: float | None = None) -> None:
         raise Refused("streaming replication has no automatic failover of its own", hint="haop guard pause")
 
     def plan_host_changes(self) -> None:
@@ -100,6 +100,9 @@ class StreamingEngine(Members):
     def rebuild(self, node: str) -> "Rebuild":
         """The node keeps its old data until the clone is complete."""
         return Rebuild(self, node)
+
+    def has_lost(self, node: str) -> bool:
+        return False
 
     def activate_restored_data(self, node: str, primary: str) -> None:
         """Mark all other nodes for a rebuild. If haop is killed meanwhile, `haop up` completes the restore."""

@@ -76,8 +76,13 @@ class ProxySpec:
         """
         if runtime == "compose":
             return
-        if self.service:
-            raise SpecError(f"{TABLE}.service", 'only with runtime = "compose"')
+        if self.service and runtime != "hosts":
+            raise SpecError(f"{TABLE}.service", 'only with runtime = "compose" or "hosts"')
+        if self.service:  # the application's Compose file publishes its port
+            if self.stop_with_stack or self.replica_port:
+                key, value = ("stop_with_stack", "false") if self.stop_with_stack else ("replica_port", "0")
+                raise SpecError(f"{TABLE}.{key}", f"over several hosts a service cannot have it; set {key} = {value}")
+            return
         for key, port in (("port", self.port), ("replica_port", self.replica_port)):
             if port < _LOWEST_PORT:
                 raise SpecError(f"{TABLE}.{key}", f"expected a port from {_LOWEST_PORT}, not {port}")

@@ -8,6 +8,7 @@ from typing import Protocol, Self
 from urllib.parse import urlsplit
 
 from haop.model.config import endpoint as proxy
+from haop.model.config import limits
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.table import SpecError, Table
@@ -23,6 +24,8 @@ _WITNESS = "add a small third one as a witness, which needs no node"
 VOTER = "etcd-"  # service prefix, followed by the host's name: an etcd member
 WATCHER = "watch-"  # likewise: releases the leader key in etcd when the primary's container exits
 PROXY = "proxy-"  # likewise: the endpoint, which routes to the primary
+TUNNEL = "tunnel-"  # likewise: passes the sessions that endpoints send by mutual TLS to the host's nodes
+TUNNEL_PORT_OFFSET = 3000  # the tunnel to a node listens on the node's port plus this
 REST_PORT_OFFSET = 2576  # Patroni of a node listens on the node's port plus this: 8008 for 5432
 LOCAL_DOCKER = "unix:///var/run/docker.sock"
 ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - see HostSpec.listen_address
@@ -89,6 +92,7 @@ class HostsSpec:
     fast_failover: bool = False  # whether the standbys end the lease of a primary whose host is silent
     maximum_lag_on_failover: int = MAXIMUM_LAG  # bytes; Patroni promotes no standby that is further behind
     endpoint: ProxySpec | None = None  # on each host
+    tunnels: bool = False  # whether the endpoint's clients may do without TLS, or are in containers
 
     def __bool__(self) -> bool:
         return bool(self.machines)
@@ -101,7 +105,8 @@ class HostsSpec:
         return {
             f"{VOTER}{host}": host in self.voters,
             f"{WATCHER}{host}": self.watch,
-            f"{PROXY}{host}": bool(self.endpoint),
+            f"{PROXY}{host}": bool(self.endpoint and not self.endpoint.service),
+            f"{TUNNEL}{host}": self.tunnels,
         }
 
     @classmethod
@@ -116,7 +121,7 @@ class HostsSpec:
         )
 
     @classmethod
-    def from_tables(cls, top: Table) -> Self:
+    def from_tables(cls, top: Table, *, require_tls: bool) -> Self:
         """Parse `[[hosts]]`, `[etcd]` and `[patroni]`.
 
         Raises:
@@ -124,7 +129,10 @@ class HostsSpec:
         """
         etcd, patroni = top.table("etcd", required=False), top.table("patroni", required=False)
         hosts = _hosts(top)
-        names = tuple(host.name for host in hosts)
+        names, endpoint = tuple(host.name for host in hosts), _endpoint(top, patroni)
+        if not (require_tls or endpoint):
+            problem = "over several hosts only the clients of an endpoint can do without TLS; add [endpoint]"
+            raise SpecError("database.require_tls", f"{problem}, or remove this key")
         spec = cls(
             machines=hosts,
             voters=_voters(etcd.texts("hosts"), names),
@@ -137,7 +145,8 @@ class HostsSpec:
             fast_failover=patroni.flag("fast_failover", default=False),
             maximum_lag_on_failover=patroni.size("maximum_lag_on_failover", MAXIMUM_LAG, at_least=2**10),
             followers=tuple(patroni.texts("followers")),
-            endpoint=_endpoint(top, patroni),
+            endpoint=endpoint,
+            tunnels=bool(endpoint and (endpoint.service or not require_tls)),
         )
         etcd.close()
         patroni.close()
@@ -252,14 +261,16 @@ class _NodeLike(Protocol):
     def port(self) -> int: ...
 
 
-def ports_on(host: HostSpec, hosts_spec: HostsSpec, nodes: Iterable[_NodeLike]) -> dict[str, tuple[int, int]]:
+def ports_on(host: HostSpec, hosts_spec: HostsSpec, nodes: Iterable[_NodeLike]) -> dict[str, tuple[int, ...]]:
     """The ports of each service that listens on a host."""
-    voter = (
-        {f"{VOTER}{host.name}": (hosts_spec.etcd_port, hosts_spec.etcd_port + 1)}
-        if host.name in hosts_spec.voters
-        else {}
-    )
-    return voter | {node.name: (node.port, node.port + REST_PORT_OFFSET) for node in nodes if node.host == host.name}
+    own = [node for node in nodes if node.host == host.name]
+    ports: dict[str, tuple[int, ...]] = {}
+    if host.name in hosts_spec.voters:
+        ports[f"{VOTER}{host.name}"] = hosts_spec.etcd_port, hosts_spec.etcd_port + 1
+    ports |= {node.name: (node.port, node.port + REST_PORT_OFFSET) for node in own}
+    if hosts_spec.tunnels and own:
+        ports[f"{TUNNEL}{host.name}"] = tuple(node.port + TUNNEL_PORT_OFFSET for node in own)
+    return ports
 
 
 def check_ports(hosts_spec: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Iterable[tuple[str, Sidecar]]) -> None:
@@ -292,11 +303,11 @@ def check_ports(hosts_spec: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Ite
             taken[sidecar_host, port] = f"[{sidecar.name}]"
     for index, node in enumerate(nodes):
         name, host, port = node.name, node.host, node.port
-        for number, user in ((port, f"node '{name}'"), (port + REST_PORT_OFFSET, f"Patroni of '{name}'")):
-            if number > _HIGHEST:
-                raise SpecError(
-                    f"nodes[{index}].port", f"expected at most {_HIGHEST - REST_PORT_OFFSET}: Patroni uses {number}"
-                )
+        users = {0: f"node '{name}'", REST_PORT_OFFSET: f"Patroni of '{name}'"}
+        users |= {TUNNEL_PORT_OFFSET: f"the tunnel to '{name}'"} if hosts_spec.tunnels else {}
+        for offset, user in users.items():
+            if (number := port + offset) > _HIGHEST:
+                raise SpecError(f"nodes[{index}].port", f"expected at most {_HIGHEST - offset}: {user} uses {number}")
             if other := taken.get((str(host), number)):
                 raise SpecError(f"nodes[{index}].port", f"{user} would use port {number} of {host}, as {other} does")
             taken[str(host), number] = user
@@ -338,9 +349,9 @@ def check_sidecars(hosts_spec: HostsSpec, sidecars: Iterable[Sidecar], nodes: It
         if sidecar.host and sidecar.host not in hosts:
             raise SpecError(f"{sidecar.name}.host", f"there is no host '{sidecar.host}'; hosts: {', '.join(hosts)}")
         if hosts_spec and sidecar.zero_loss:
-            problem = "Patroni decides what a commit waits for; remove it"
+            problem = f"{limits.ZERO_LOSS.reason}; {limits.ZERO_LOSS.instead}"
             raise SpecError(f"{sidecar.name}.zero_loss", problem)
-        if hosts_spec and sidecar.name in taken:
+        if hosts_spec and sidecar.name in taken and sidecar.table != proxy.TABLE:
             raise SpecError("nodes", f"name: '{sidecar.name}' is reserved; choose another name")
 
 

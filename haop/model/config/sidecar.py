@@ -1,6 +1,6 @@
 """The interface of sidecars: the services other than nodes, each with its own table in `haop.toml`."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
@@ -17,6 +17,8 @@ class SidecarContext:
     cluster: str
     nodes: tuple[str, ...]
     endpoints: tuple[Endpoint, ...]  # of the nodes, as a sidecar reaches them
+    voters: tuple[Endpoint, ...]  # the members of etcd; none on one machine
+    tunnels: bool  # whether endpoints reach the nodes through the tunnels of their hosts
     own_network: bool  # whether the nodes are on a Compose network, not on the host's network
     image: str  # of the nodes
     database: str
@@ -41,6 +43,7 @@ class Sidecar:
     port_key: ClassVar[str] = "port"
     runtimes: ClassVar[tuple[str, ...]] = ("compose",)  # other runtimes refuse its table
     per_host: ClassVar[bool] = False  # multi-host: one instance on each host, named after the host
+    has_standbys: ClassVar[bool] = False  # multi-host: other hosts have instances, too, named after the host
     may_have_own_host: ClassVar[bool] = False  # multi-host: it may run on another host than the other sidecars
     serves_clients: ClassVar[bool] = True  # whether its restart interrupts the cluster's clients
     fits_version: ClassVar[bool] = False  # its script or its programs are those of the nodes' version
@@ -76,9 +79,18 @@ class Sidecar:
         """The default that `haop init` writes to `haop.toml`; None if it adds none."""
         return None
 
+    @classmethod
+    def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
+        """In place of `from_table` for the table `[endpoint]` over several hosts, which has a former name, too."""
+        raise NotImplementedError
+
     def on(self, host: str) -> Self:
         """The instance on that host, for a sidecar that runs on each host."""
         raise NotImplementedError
+
+    def standbys(self, hosts: Sequence[str]) -> Mapping[str, "Sidecar"]:
+        """By name, the instances on some of these other hosts, which go on if its own host is lost."""
+        return {}
 
     def service(self, context: SidecarContext) -> Service:
         """The service to run.

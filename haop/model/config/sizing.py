@@ -16,6 +16,7 @@ class Machine:
 
     memory: int
     free_disk: int | None  # None: the disk cannot be seen from here, as with Docker Desktop
+    nodes: int | None = None  # that it has; None: all
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +44,7 @@ def for_machine(machine: Machine, nodes: int) -> dict[str, str]:
     settings = {}
     for name, rule in _RULES.items():
         if (total := machine.memory if rule.of == "memory" else machine.free_disk) is not None:
-            amount = min(max(int(total / nodes * rule.fraction), rule.least), rule.most)
+            amount = min(max(int(total / (machine.nodes or nodes) * rule.fraction), rule.least), rule.most)
             settings[name] = _text(amount - amount % (_GB if amount > 4 * _GB else 64 * _MB))
     return settings
 

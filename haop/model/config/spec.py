@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Self
 
+from haop.model.config import limits
 from haop.model.config.databases import (
     SQL_NAME,
     SQL_NAME_RULE,
@@ -26,6 +27,7 @@ from haop.model.config.endpoint import TABLE as ENDPOINT
 from haop.model.config.hosts import (
     NO_HOSTS,
     PROXY,
+    TUNNEL,
     VOTER,
     WATCHER,
     HostsSpec,
@@ -141,7 +143,8 @@ class ClusterSpec:
     local: LocalSpec = LocalSpec()
     compose: ComposeSpec = field(default_factory=ComposeSpec)
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
-    endpoint: ProxySpec | None = None  # on one machine its services are sidecars; over hosts, the engine's
+    endpoint: ProxySpec | None = None
+    guest: Sidecar | None = None  # over hosts: the endpoint, if it is a service of the application's Compose project
     pages: PagesSpec | None = None  # the application's pages that a drill requests
     hosts: HostsSpec = NO_HOSTS
     ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
@@ -152,10 +155,9 @@ class ClusterSpec:
         if self.hosts and (found := self.sidecars.get(service)):
             if found.per_host or (found.may_have_own_host and found.host):
                 return str(found.host)
-            together = (each for each in self.sidecars.values() if not (each.per_host or each.may_have_own_host))
-            wanted = (sidecar.host for sidecar in together)
-            return next(filter(None, wanted), self.hosts.machines[0].name)
-        return hosts.get(service) or service.removeprefix(VOTER).removeprefix(WATCHER).removeprefix(PROXY)
+            return _shared_host(self.sidecars.values(), self.hosts)
+        prefix = next((each for each in (VOTER, WATCHER, PROXY, TUNNEL) if service.startswith(each)), "")
+        return hosts.get(service) or service.removeprefix(prefix)
 
     @property
     def voters(self) -> tuple[str, ...]:
@@ -170,6 +172,10 @@ class ClusterSpec:
         reported = self.sidecars if any(sidecar.scrapes for sidecar in self.sidecars.values()) else ()
         watched = (*(node.name for node in self.nodes), *reported) if self.hosts and self.hosts.watch else ()
         return tuple(dict.fromkeys(map(self.host_of, watched)))
+
+    @property
+    def tunnel_hosts(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(str(node.host) for node in self.nodes if self.hosts.tunnels))
 
     @property
     def logical(self) -> bool:
@@ -221,6 +227,16 @@ class ClusterSpec:
         return frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of)
 
     @property
+    def adopted_service(self) -> str | None:
+        """The service of the application's Compose project that the endpoint runs as."""
+        return self.endpoint.service if self.endpoint else None
+
+    @property
+    def guest_volume(self) -> str:
+        """Over hosts: the volume with the files of that service. Its name is not that of an orphan."""
+        return f"haop-endpoint-{self.name}"
+
+    @property
     def stops_with_stack(self) -> bool:
         """Whether the nodes stop and start with the service of an adopted application."""
         return bool(self.endpoint and self.endpoint.stop_with_stack)
@@ -270,8 +286,13 @@ class ClusterSpec:
         _check_engine(engine, runtime)
         if runtime != HOSTS.runtime and (key := next((name for name in _OF_HOSTS if name in top.values), None)):
             raise SpecError(key, 'only with runtime = "hosts" and engine = "patroni"; to get there: haop move')
-        hosts_spec = HostsSpec.from_tables(top) if runtime == HOSTS.runtime else NO_HOSTS
+        require_tls = database.flag("require_tls", default=top.over_hosts)
+        hosts_spec = HostsSpec.from_tables(top, require_tls=require_tls) if top.over_hosts else NO_HOSTS
         sidecars = _sidecars(top, kinds or (), runtime, hosts_spec)
+        nodes = _nodes(top, hosts_spec)
+        for name in (node.name for node in nodes if node.name.startswith("notify-")):
+            sidecars.pop(name, None)  # an earlier release allowed that name; its host does without a standby
+        guest = sidecars.pop(ENDPOINT, None) if hosts_spec else None  # no host of haop.toml is its own
         first = DatabaseSpec(
             database.name("name", SQL_NAME, SQL_NAME_RULE),
             database.name("owner", SQL_NAME, SQL_NAME_RULE),
@@ -291,8 +312,8 @@ class ClusterSpec:
             extensions=first.extensions,
             databases=databases_from(databases, first),
             roles=roles_from(top.tables("roles", required=False), databases, first.owner),
-            require_tls=database.flag("require_tls", default=bool(hosts_spec)),
-            nodes=_nodes(top, hosts_spec),
+            require_tls=require_tls,
+            nodes=nodes,
             hosts=hosts_spec,
             objectives=Objectives.from_table(top.table("objectives", required=False)),
             drill_every_seconds=drills.duration("every", 0.0),
@@ -305,6 +326,7 @@ class ClusterSpec:
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
             sidecars=sidecars,
             endpoint=hosts_spec.endpoint if hosts_spec else _endpoint(top, runtime),
+            guest=guest,
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
             ignored_keys=tuple(f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ())),
         )
@@ -370,15 +392,28 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
             if not any(each.is_guard for each in found.values()):
                 continue
             notifies(top, has_keys=False)
-        if runtime in kind.runtimes:
+        parsed = None
+        if hosts_spec and table == ENDPOINT:
+            parsed = kind.of_hosts_endpoint(hosts_spec.endpoint) if hosts_spec.endpoint else None
+        elif runtime in kind.runtimes:
             parsed = kind.from_table(top.table(table, required=False), given=given)
-            if parsed and hosts_spec and kind.per_host:
-                found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in hosts_spec.machines}
-            elif parsed:
-                found[kind.name] = parsed
         elif given and table not in {PAGES, ENDPOINT, "guard"}:
-            raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}')
+            why = f": {limits.APPLICATION.reason}; {limits.APPLICATION.instead}" if hosts_spec else ""
+            raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}{why}')
+        if parsed and hosts_spec and kind.per_host:
+            found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in hosts_spec.machines}
+        elif parsed:
+            found[kind.name] = parsed
+            if hosts_spec:
+                own = parsed.host or _shared_host(found.values(), hosts_spec)
+                found |= parsed.standbys([host.name for host in hosts_spec.machines if host.name != own])
     return found
+
+
+def _shared_host(sidecars: Iterable[Sidecar], hosts_spec: HostsSpec) -> str:
+    """The host of the sidecars that run together."""
+    wanted = (each.host for each in sidecars if not (each.per_host or each.may_have_own_host))
+    return next(filter(None, wanted), hosts_spec.machines[0].name)
 
 
 def _endpoint(top: Table, runtime: str) -> ProxySpec | None:
@@ -421,8 +456,6 @@ def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
     if spec.hosts:
         hosts = ((spec.host_of(name), sidecar) for name, sidecar in spec.sidecars.items())
         check_ports(spec.hosts, spec.nodes, hosts)
-        if not spec.require_tls:
-            raise SpecError("database.require_tls", "over several hosts clients need TLS; remove it")
     if spec.guard.service and not spec.deployment.in_containers:
         raise SpecError("guard.service", f'only with runtime = "compose", not {spec.runtime!r}')
     if spec.hosts:

@@ -4,6 +4,7 @@ This needs only ssh, so it also works for an operator whose connections the serv
 """
 
 import hashlib
+import json
 import platform
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -80,16 +81,28 @@ def _created(project: Project, stack: HostStack) -> list[str]:
     return [name for name in names if stack.containers.inspect(name)]
 
 
+def await_rules(project: Project, stack: HostStack, node: str) -> None:
+    """After a reload, wait until Patroni has written the node's `pg_hba.conf`; it does that in its next loop."""
+    with suppress(HaopError):  # the container has just exited, or Patroni waits for etcd
+        if settings := stack.containers.files.read(node, FILES / PATRONI):
+            _await_lines(project, stack, node, json.loads(settings)["postgresql"]["pg_hba"])
+
+
 def _reload(project: Project, stack: HostStack, node: str, lines: Sequence[str]) -> None:
     """Reload by SIGHUP: a firewall may block Patroni's port. A stopped node reads its settings at its next start."""
-    found, path = stack.containers.inspect(node), PurePosixPath(layout(project.spec.postgres).data) / "pg_hba.conf"
+    found = stack.containers.inspect(node)
     if not found or found["State"]["Status"] != "running":
         return
+    with suppress(HaopError):  # as above
+        stack.containers.execute(node, "sh", "-c", "kill -HUP 1")
+        _await_lines(project, stack, node, lines)
+
+
+def _await_lines(project: Project, stack: HostStack, node: str, lines: Sequence[str]) -> None:
+    path = PurePosixPath(layout(project.spec.postgres).data) / "pg_hba.conf"
 
     def is_written() -> bool:
         rules = stack.containers.files.read(node, path)
         return rules is None or all(line.encode() in rules for line in lines)
 
-    with suppress(HaopError):  # the container has just exited, or Patroni waits for etcd
-        stack.containers.execute(node, "sh", "-c", "kill -HUP 1")
-        wait_until(is_written, deadline=_RELOAD_SECONDS, pause=0.2, waiting_for=f"{node} to read its settings")
+    wait_until(is_written, deadline=_RELOAD_SECONDS, pause=0.2, waiting_for=f"{node} to read its settings")

@@ -7,8 +7,9 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from typing import NamedTuple
 
+from haop import features
 from haop.errors import HostUnreachable
-from haop.model.config.hosts import WATCHER, HostSpec
+from haop.model.config.hosts import TUNNEL, WATCHER, HostSpec
 from haop.project import Project
 from haop.runtimes.hosts import faults
 from haop.runtimes.hosts.stack import HostStack, on_each
@@ -144,6 +145,9 @@ class OrphanFinder:
         hosts = {*self._stacks, *(host.name for host in read(self._project).hosts)}
         host_services = {name: wanted for host in hosts for name, wanted in spec.hosts.on(host).items()}
         host_services |= {f"{WATCHER}{host}": host in spec.watched_hosts for host in hosts}
+        host_services |= {f"{TUNNEL}{host}": host in spec.tunnel_hosts for host in hosts}
+        standbys = (f"{kind.name}-{host}" for kind in features.sidecar_kinds() if kind.has_standbys for host in hosts)
+        host_services |= {name: name in spec.sidecars for name in standbys}
         wanted = {
             *(node.name for node in spec.nodes),
             *spec.sidecars,

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from haop.errors import CommandFailed, Degraded, HaopError, HostUnreachable, Refused
 from haop.model import admission
-from haop.model.config.hosts import ALL_ADDRESSES, VOTER, WATCHER, ports_on
+from haop.model.config.hosts import ALL_ADDRESSES, PROXY, TUNNEL, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
@@ -25,6 +25,7 @@ from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
 from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh
 from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
+from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.stack import HostStack, on_each
 from haop.runtimes.names import is_node, service_of
 
@@ -44,6 +45,7 @@ class HostsRuntime(Runtime):
         self._stacks = {host.name: HostStack(project, identity, host) for host in self._hosts.machines}
         self._found: dict[str, HostStack] = {}  # the host of each orphan, by the name from `name_of`
         self.orphan_finder = OrphanFinder(project, identity, self._stacks)
+        self.guests = Guests(project, self._stacks)
 
     @property
     def tls(self) -> bool:
@@ -135,6 +137,7 @@ class HostsRuntime(Runtime):
             own = placed.get(stack.host.name, {})
             optional = self._hosts.on(stack.host.name)
             del optional[f"{VOTER}{stack.host.name}"]  # etcd must expel its member first
+            del optional[f"{TUNNEL}{stack.host.name}"]  # see `has_tunnel_users`
             for name in (name for name, wanted in optional.items() if not wanted):
                 self._remove(stack, name)
             outdated.extend(stack.create(own, report))
@@ -170,9 +173,20 @@ class HostsRuntime(Runtime):
             self.admit()
         return outdated
 
+    def has_tunnel_users(self) -> bool:
+        """Whether an endpoint runs that was created for tunnels; it needs them until it is replaced."""
+        for name in filter(self._exists, (f"{PROXY}{host}" for host in self._stacks)):
+            found = self._stack(name).containers.inspect(name)
+            if found and any(each.startswith("HAOP_TUNNEL_OFFSET=") for each in found["Config"]["Env"]):
+                return True
+        return False
+
     def admit(self, guests: Sequence[str] = ()) -> None:
         """Allow this machine, and these networks of its containers, in the nodes' `pg_hba.conf`."""
         host_admission.converge(self._project, self._stacks, guests)
+
+    def await_access_rules(self, node: str) -> None:
+        host_admission.await_rules(self._project, self._stack(node), node)
 
     def admitted(self) -> admission.Admitted:
         """The addresses that the nodes allow, with the current one of this machine."""
@@ -181,6 +195,10 @@ class HostsRuntime(Runtime):
     def write_files(self, service: Service) -> None:
         """Write the files of a service that has a container."""
         self._stack(service.name).provide(service)
+
+    def has_current_code(self, name: str) -> bool:
+        """Whether a service that runs haop's code has that of this version."""
+        return self._stack(name).has_current_code(name)
 
     def amend(self, name: str, file: str, change: Callable[[str], str]) -> None:
         """Change a file of a service until the next `create`."""
@@ -352,6 +370,8 @@ class HostsRuntime(Runtime):
             elif not orphan.has_data:
                 self.stop(self.name_of(orphan))
         unreachable = on_each(self._stacks, remove)
+        if volumes and self._spec.guest:
+            self.guests.delete()
         if volumes and not unreachable:
             deployment.write(self._project, deployment.Deployment())
         if unreachable:
@@ -373,7 +393,8 @@ class HostsRuntime(Runtime):
             raise Refused(f"port {server.port} of {taken[0]} is also that of the server to be copied", hint=hint)
         with ExitStack() as opened:
             for host in self._hosts.machines:
-                opened.enter_context(ssh.reverse_tunnel(host, server))
+                if not (server.host == "127.0.0.1" and ssh.is_this_machine(host)):  # else the server has that port
+                    opened.enter_context(ssh.reverse_tunnel(host, server))
             yield Endpoint("127.0.0.1", server.port)
 
     def has_newer_secrets(self) -> bool:

@@ -4,6 +4,7 @@
 socket costs 200 ms once. ssh keeps it for some minutes after its last use, so the next command finds it open.
 """
 
+import atexit
 import fcntl
 import hashlib
 import os
@@ -49,7 +50,7 @@ def engine(host: HostSpec) -> str:
     url = urlsplit(host.docker)
     if url.scheme != "ssh":
         return host.docker
-    base_path = _folder() / hashlib.sha256(host.docker.encode()).hexdigest()[:16]
+    base_path = _base_path(host)
     forwarded = base_path.with_suffix(".docker")
     with base_path.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # two commands may start at once
@@ -94,6 +95,35 @@ def reverse_tunnel(host: HostSpec, server: Endpoint) -> Iterator[None]:
     argv = ("ssh", *options, "-R", forward, *_target(host), "echo ready; while sleep 60; do echo; done")
     with attached(argv, environment=_environment(), ready="ready"):
         yield
+
+
+def is_this_machine(host: HostSpec) -> bool:
+    """Whether haop runs on that host, also if it reaches its Docker engine through ssh."""
+    addresses = resolved(host.address)
+    return not host.docker.startswith("ssh:") or bool(routed(addresses) & addresses)
+
+
+def local_port(host: HostSpec, port: int) -> int:
+    """A port of this machine's loopback interface that leads to that port of the host's, until haop exits.
+
+    Raises:
+        HostUnreachable, CommandFailed: ssh cannot connect, or cannot forward.
+    """
+    if is_this_machine(host):
+        return port
+    engine(host)
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        free = int(probe.getsockname()[1])
+    control = _base_path(host).with_suffix(".control")
+    argv = ("-o", f"ControlPath={control}", "-L", f"127.0.0.1:{free}:127.0.0.1:{port}", *_target(host))
+
+    def cancel() -> None:
+        with suppress(CommandFailed):
+            run(("ssh", "-O", "cancel", *argv), environment=_environment(), timeout=_SECONDS)
+
+    run(("ssh", "-O", "forward", *argv), environment=_environment(), timeout=_SECONDS)
+    atexit.register(cancel)
+    return free
 
 
 def ssh_port(host: HostSpec) -> int | None:
@@ -184,6 +214,10 @@ def _listens(path: Path) -> bool:
         except OSError:
             return False
     return True
+
+
+def _base_path(host: HostSpec) -> Path:
+    return _folder() / hashlib.sha256(host.docker.encode()).hexdigest()[:16]
 
 
 def _folder() -> Path:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 FILES = PurePosixPath("/etc/haop")
 PATRONI = "patroni.yml"
 _DIGEST, _PACKAGE_DIGEST = "digest", "package-digest"
-_SCRIPT_SUFFIXES = {".sh", ".conf"}  # in `stack/`: scripts, and what they read
+_SCRIPT_SUFFIXES = {".sh", ".conf", ".lua"}  # in `stack/`: scripts, and what they read
 _ANSWER_SECONDS, _CONNECT_SECONDS, _REMEMBERED_SECONDS = 10, 1.0, 15.0
 
 _ETCD_VERSION_FILE = PurePosixPath("/etc/haop/etcd-version")
@@ -53,7 +53,10 @@ class HostStack:
     def containers(self) -> "Containers":
         from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        return Containers(self._project.spec.name, self._identity, connect=self._connect)
+        spec = self._project.spec
+        return Containers(
+            spec.name, self._identity, guests=[spec.guest.name] if spec.guest else (), connect=self._connect
+        )
 
     @property
     def compose(self) -> "Compose":
@@ -175,9 +178,12 @@ class HostStack:
 
     def _provide_package(self, service: str) -> None:
         """Root owns it: a drill's helper runs a node's copy as root, so the node must not be able to change it."""
-        if self.containers.files.read(service, FILES / _PACKAGE_DIGEST) != package.digest().encode():
+        if not self.has_current_code(service):
             files = packed({package.ARCHIVE: package.archive(), _PACKAGE_DIGEST: package.digest()}, 0, 0o444)
             self.containers.files.put(service, FILES, files)
+
+    def has_current_code(self, service: str) -> bool:
+        return self.containers.files.read(service, FILES / _PACKAGE_DIGEST) == package.digest().encode()
 
     def has_files(self, service: Service) -> bool:
         """Whether `provide` would change nothing."""
@@ -190,12 +196,10 @@ class HostStack:
     def _files_of(self, service: Service) -> tuple[dict[str, str], dict[str, str]]:
         """The files that everybody may read; and the secret ones, last of them a digest of all."""
         # A script is copied there, too; the servers' user runs it.
-        scripts = (
-            [each for each in self._project.stack.iterdir() if each.suffix in _SCRIPT_SUFFIXES]
-            if service.script
-            else []
-        )
-        shared = {each.name: each.read_text(encoding="utf-8") for each in scripts}
+        stack = self._project.stack
+        beside = (stack / service.script).parent.iterdir() if service.script else ()
+        scripts = (each for each in beside if each.suffix in _SCRIPT_SUFFIXES)
+        shared = {str(each.relative_to(stack)): each.read_text(encoding="utf-8") for each in scripts}
         secrets = {str(path): text for path, text in service.secrets.items()}
         if service.kind is Kind.NODE:
             secrets[PATRONI] = admission.apply_to_patroni_config(

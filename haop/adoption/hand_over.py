@@ -1,0 +1,159 @@
+"""An adopted service in `haop move`: its lines name the cluster that takes the writes, on one machine or over hosts.
+
+Over hosts the service has the same script, and finds the primary through etcd. The project there records the lines in
+`.haop/service.json`; the record of the adoption stays with the old cluster.
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from haop.adoption import application, override
+from haop.adoption.container import connect_client
+from haop.adoption.record import ComposeProject, Override, Record
+from haop.cluster import Cluster
+from haop.docker import helpers
+from haop.docker.containers import GUEST, Containers
+from haop.endpoint.feature import provide_service
+from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.model.text import one_line, shortened
+from haop.project import CONFIG, Project, load, moved
+from haop.project.record_file import RecordFile
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+_ROUTE_SECONDS = 30.0
+_AUTHORITY = "/dev/shm/haop-secrets/ca.crt"  # noqa: S108 - in the service's container
+
+
+def record(project: Project) -> RecordFile[Override]:
+    return RecordFile(
+        project.state / "service.json", Override, "delete it; then in the application's folder: haop join"
+    )
+
+
+def lines_of(project: Project) -> Override | None:
+    """The lines with which the application on this machine uses that cluster."""
+    if project.spec.hosts:
+        return record(project).read() if project.spec.adopted_service else None
+    return state.override if (state := Record.read(project.root)) else None
+
+
+def require_lines(project: Project) -> None:
+    """Before a move.
+
+    Raises:
+        Refused: haop could not let the service lead to another cluster.
+    """
+    if (service := project.spec.adopted_service) and not ((lines := lines_of(project)) and override.is_written(lines)):
+        command = "haop join" if project.spec.hosts else f"haop adopt {service}"
+        hint = f"in the folder of the Compose file: {command}"
+        raise Refused(f"haop does not find its lines for the service {service}", hint=hint)
+
+
+def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
+    """Start the service of the new cluster beside the present one, and log in to a standby as the application.
+
+    Raises:
+        HaopError: with the cause; nothing has changed for clients.
+    """
+    if not ((lines := lines_of(old.project)) and new.project.spec.guest):
+        return
+    record(new.project).write(planned := replace(lines, text=_text_for(new.project, lines)))
+    containers, name = Containers(new.project.spec.name, None), f"{new.project.spec.name}-move-rehearsal"
+    with progress.step(f"try {lines.service} with the new cluster"):
+        provide_service(new)
+        provide_service(new, only_here=True)
+        helpers.remove(containers, name)  # of a haop that was killed
+        try:
+            application.run_beside(planned, name, old.project.state, {"HAOP_LEADS_TO": "standby"})
+            for mode in ("verify-full", *(() if new.project.spec.require_tls else ("disable",))):
+                _await_login(new, containers, name, planned, mode)
+        finally:
+            helpers.remove(containers, name)
+
+
+def lead_to(cluster: Cluster, progress: Progress) -> None:
+    """Let the lines name this cluster, and replace the service's container. Its clients wait for a primary."""
+    if (lines := lines_of(cluster.project)) and override.is_written(lines):
+        with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
+            override.put(lines, _text_for(cluster.project, lines))
+            application.start(lines.project, lines.service)
+
+
+def reclaim(cluster: Cluster, progress: Progress) -> None:
+    """For `haop up`: take the service back from the other cluster of a move, unless that one takes the writes.
+
+    Raises:
+        Refused: the application uses the other cluster, and this one has its adopted volume with older data.
+    """
+    project = cluster.project
+    if not ((lines := lines_of(project)) and (named := override.named_folder(lines))):
+        return
+    if named.resolve() == project.root:
+        if _has_other_cluster(project, lines):  # haop was killed between the two steps
+            lead_to(cluster, progress)
+    elif not (named / CONFIG).exists():
+        if override.is_for_hosts(lines) and not project.spec.hosts:
+            lead_to(cluster, progress)
+    elif moved.departure(other := load(named)) or moved.arrival(other):
+        lead_to(cluster, progress)
+    elif other.spec.hosts and not project.spec.hosts:
+        hint = f"work there: haop -C {other.root} status"
+        raise Refused(f"{lines.service} leads to the cluster in {other.root}, which has newer data", hint=hint)
+
+
+def join(cluster: Cluster, folder: Path) -> None:
+    """In a copy of the application's folder: let its lines name this project, and this Compose project.
+
+    Raises:
+        Refused: Compose cannot read the files.
+    """
+    if not ((service := cluster.project.spec.adopted_service) and (file := override.file_in(folder))):
+        return
+    files = [] if override.default_file(folder) else [str(file)]  # none: those that Compose chooses
+    project = ComposeProject(name="", folder=str(folder), files=files)
+    lines = Override(project=project, service=service, file=str(file), copy=None, text="")
+    override.put(lines := replace(lines, text=_text_for(cluster.project, lines)), lines.text)
+    try:
+        lines = replace(lines, project=replace(project, name=application.default_name(project)))
+    except HaopError as error:
+        hint = "set the variables that `docker compose config` needs in this shell; then repeat the command"
+        raise Refused(f"Compose cannot read the files in {folder}: {error.message}", hint=hint) from error
+    record(cluster.project).write(override.rewrite(lines, cluster.project.root))
+
+
+def _text_for(project: Project, lines: Override) -> str:
+    spec = project.spec
+    return override.converted(lines, project.root, spec.guest_volume if spec.hosts else None)
+
+
+def _has_other_cluster(project: Project, lines: Override) -> bool:
+    """Whether the service's container is the endpoint of another cluster."""
+    with suppress(HaopError), connect_client() as docker:
+        return bool((found := docker.of_service(lines)) and found["Labels"].get(GUEST) not in {None, project.spec.name})
+    return False
+
+
+def _await_login(cluster: Cluster, containers: Containers, container: str, lines: Override, mode: str) -> None:
+    login, errors = cluster.accounts.application, [""]
+    variables = {"PGHOST": lines.service, "PGHOSTADDR": "127.0.0.1", "PGPORT": str(lines.port), "PGUSER": login.user}
+    variables |= {"PGDATABASE": login.database, "PGPASSWORD": login.password, "PGCONNECT_TIMEOUT": "5"}
+    variables |= {"PGSSLMODE": mode, "PGSSLROOTCERT": _AUTHORITY}
+    # Not the wrapper in /usr/local/sbin, which would log in as haop if this failed.
+    argv = (f"/usr/lib/postgresql/{cluster.project.spec.postgres}/bin/psql", "-XAtqw", "-c", "SELECT")
+
+    def has_logged_in() -> bool:
+        done = helpers.run_in(containers, container, argv, variables)
+        errors.append(shortened(one_line(" ".join(done.err.split()).removeprefix("psql: error: "))))
+        return not done.code
+
+    try:
+        wait_until(has_logged_in, deadline=_ROUTE_SECONDS, pause=0.2, waiting_for="a login")
+    except DeadlineExceeded:
+        log = " / ".join(helpers.last_lines(containers, container)) or "nothing"
+        raise HaopError(
+            f"{login.user} cannot use the new cluster through {lines.service}: {errors[-1]}; its log has: {log}",
+            hint=f"nothing has changed for clients; open the ports that this prints: haop -C {cluster.project.root} "
+            "doctor; then repeat the command",
+        ) from None

@@ -1,0 +1,35 @@
+"""The end of `haop guard pause --for`: a lease in etcd, so no clock counts. The watchers resume Patroni after it."""
+
+import math
+from contextlib import suppress
+
+from haop.agent.pause_timer import FLAG, KEY
+from haop.engines.patroni.control import PatroniNodes
+from haop.errors import HaopError, Refused
+from haop.etcd import client
+from haop.model.config.hosts import WATCHER
+from haop.model.service import State
+
+__all__ = ["FLAG", "start"]
+
+_LONGEST_SECONDS = 365 * 24 * 3600
+
+
+def start(nodes: PatroniNodes, seconds: float) -> None:
+    """Start the timer, in place of an earlier one.
+
+    Raises:
+        Refused: the time is too long, or no watcher would end the pause.
+    """
+    if seconds > _LONGEST_SECONDS:
+        raise Refused("--for is too long", hint="omit --for to pause until haop guard resume")
+    if not any(_can_resume(nodes, f"{WATCHER}{host}") for host in nodes.spec.watched_hosts):
+        hint = "omit --for; or set watch = true under [patroni], and run: haop up"
+        raise Refused("no watcher of this version of haop runs, so nothing would end the pause", hint=hint)
+    client.put(nodes.voters(), nodes.project.tls, nodes.key(KEY), "", seconds=math.ceil(seconds))
+
+
+def _can_resume(nodes: PatroniNodes, watcher: str) -> bool:
+    with suppress(HaopError):
+        return nodes.runtime.state(watcher).state is State.RUNNING and nodes.hosts.has_current_code(watcher)
+    return False

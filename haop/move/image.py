@@ -1,0 +1,66 @@
+"""The nodes' image in a move: it must be able to run Patroni, and the hosts must have it."""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from haop.cluster import Cluster
+from haop.docker import compose, engine, registry
+from haop.errors import CommandFailed, HostUnreachable, Refused
+from haop.model.config.hosts import VOTER
+from haop.model.config.spec import node_image
+from haop.runtimes.compose import preflight
+from haop.runtimes.hosts import ssh
+from haop.system.progress import Progress
+
+
+def require_usable(old: Cluster) -> None:
+    """Refuse, before anything is written, an image of this machine to which Patroni cannot be added.
+
+    Raises:
+        Refused: names the upgrade to another image.
+    """
+    spec = old.project.spec
+    if not spec.deployment.has_service_network:
+        return
+    try:
+        preflight.check_base(spec, old.runtime.containers(spec.nodes[0].name))
+    except Refused as error:
+        hint = (
+            f"first change to an image made from Debian 12 or newer, with the extensions that you use: haop upgrade "
+            f"--by-dump --image postgres:{spec.postgres}; then: haop upgrade --finish"
+        )
+        raise Refused(error.message, hint=hint) from error
+
+
+def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
+    """Send the image to the hosts that lack it, if it was built here or they cannot pull it.
+
+    Raises:
+        Refused: a host has another processor architecture, which cannot read the data.
+    """
+    spec, image = new.project.spec, node_image(new.project.spec)
+    if not old.deployment.has_service_network:
+        return
+    here = old.runtime.containers(old.project.spec.nodes[0].name)
+    if not here.has_image(image):
+        return
+    ours, with_nodes = engine.architecture(here.client), {node.host for node in spec.nodes}
+    for host in spec.hosts.machines:
+        with suppress(HostUnreachable):  # the next step names it
+            there = new.runtime.containers(f"{VOTER}{host.name}")
+            if (theirs := engine.architecture(there.client)) != ours and host.name in with_nodes:
+                hint = "choose hosts with the same architecture, or move the data with pg_dump"
+                raise Refused(f"{host.name} has the architecture {theirs}, but the data are of {ours}", hint=hint)
+            if theirs == ours and not there.has_image(image):
+                with progress.step(f"give {host.name} the image {image}") as report:
+                    is_published = "@" in image or registry.published_digest(here.client, image, image)
+                    if not (is_published and _has_pulled(image, ssh.engine(host), report)):
+                        compose.send(image, ssh.engine(host), report)
+
+
+def _has_pulled(image: str, address: str, report: Callable[[str], None]) -> bool:
+    try:
+        compose.pull(image, address, report)
+    except CommandFailed:
+        return False
+    return True

@@ -1,0 +1,103 @@
+"""The endpoint as a service of an application's Compose project, on any host and on this machine.
+
+The application's project creates and removes those containers. haop keeps their scripts and secrets in a volume, so
+each copy of the application learns of new hosts and passwords, whoever runs `haop up`.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import cached_property
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
+
+from haop.errors import HaopError
+from haop.model.config.spec import node_image
+from haop.model.service import Service
+from haop.project import Project
+from haop.runtimes.hosts import ssh
+from haop.runtimes.hosts.stack import HostStack, on_each, packed
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+HERE = "this machine"
+_PRIVATE = "private"  # templates/endpoint/service.yaml.j2 has it, too
+_SCRIPT_SUFFIXES = {".sh", ".lua"}
+
+
+class Guests:
+    """The Docker engines on which the application may run."""
+
+    def __init__(self, project: Project, stacks: Mapping[str, HostStack]) -> None:
+        self._project = project
+        self._spec = project.spec
+        self._stacks = stacks
+
+    def provide(self, service: Service, *, only_here: bool = False) -> None:
+        """Write the volume on each host that answers, and on this machine if it has one.
+
+        With `only_here`, just see to it that this machine has one: the folder may be older than what the hosts have.
+        """
+        from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        folder = self._project.stack / PurePosixPath(str(service.script)).parent
+        scripts = {each.name: each.read_bytes() for each in folder.iterdir() if each.suffix in _SCRIPT_SUFFIXES}
+        secrets = {f"{_PRIVATE}/{name}": text for name, text in service.secrets.items()}
+        archives = packed(scripts, 0, 0o555), packed(secrets, 0)
+
+        def write(containers: "Containers") -> None:
+            helpers.write_volume(containers, node_image(self._spec), self._spec.guest_volume, archives)
+
+        if not only_here:
+            on_each(self._stacks, lambda stack: write(stack.containers))
+        is_missing = only_here and not volumes.exists(self.local.client, self._spec.guest_volume)
+        if is_missing or self._has_own_volume():
+            write(self.local)
+
+    def running(self) -> Mapping[str, "Containers"]:
+        """The engines on which the service runs, by the name of their host."""
+        found: dict[str, Containers] = {}
+
+        def look(name: str, containers: "Containers") -> None:
+            if (container := containers.inspect(self._name)) and container["State"]["Running"]:
+                found[name] = containers
+
+        with suppress(HaopError):
+            on_each(self._stacks, lambda stack: look(stack.host.name, stack.containers))
+        if self._has_own_volume():
+            look(HERE, self.local)
+        return dict(sorted(found.items()))
+
+    def delete(self) -> None:
+        """Remove the containers, and the volumes with the passwords."""
+
+        def remove(containers: "Containers") -> None:
+            from haop.docker import helpers  # noqa: PLC0415 - see above
+
+            containers.remove(self._name)
+            helpers.remove_volume(containers, self._spec.guest_volume)
+
+        if self._has_own_volume():
+            remove(self.local)
+        on_each(self._stacks, lambda stack: remove(stack.containers))
+
+    @cached_property
+    def local(self) -> "Containers":
+        """The engine of this machine."""
+        from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+
+        return Containers(self._spec.name, None, guests={self._name})
+
+    @property
+    def _name(self) -> str:
+        assert self._spec.guest
+        return self._spec.guest.name
+
+    def _has_own_volume(self) -> bool:
+        """Whether this machine is no host, and has been given the service. An operator's machine needs no Docker."""
+        from haop.docker import volumes  # noqa: PLC0415 - see above
+
+        with suppress(HaopError):
+            is_host = any(ssh.is_this_machine(stack.host) for stack in self._stacks.values())
+            return not is_host and volumes.exists(self.local.client, self._spec.guest_volume)
+        return False
