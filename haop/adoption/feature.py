@@ -82,7 +82,9 @@ class AdoptionFeature(Feature):
                 cause,
                 *(replace(each, hint=None) if "haop up" in (each.hint or "") else each for each in others),
             ]
-        if cluster.project.spec.guest:  # over hosts haop neither sets that password nor looks for it
+        if (
+            cluster.project.spec.guest and cluster.project.spec.adopted_service
+        ):  # over hosts haop neither sets that password nor looks for it
             hint = (
                 "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up"
             )

@@ -6,24 +6,20 @@ Over hosts the service has the same script, and finds the primary through etcd. 
 
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from haop.adoption import application, override
 from haop.adoption.container import connect_client
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
-from haop.docker import helpers
-from haop.docker.containers import GUEST, Containers
-from haop.endpoint.feature import provide_service
-from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.model.text import one_line, shortened
+from haop.docker.containers import GUEST
+from haop.endpoint import rehearsal
+from haop.errors import HaopError, Refused
+from haop.model.service import Endpoint
 from haop.project import CONFIG, Project, load, moved
 from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
-from haop.system.waiting import wait_until
-
-_ROUTE_SECONDS = 30.0
-_AUTHORITY = "/dev/shm/haop-secrets/ca.crt"  # noqa: S108 - in the service's container
 
 
 def record(project: Project) -> RecordFile[Override]:
@@ -60,17 +56,8 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
     if not ((lines := lines_of(old.project)) and new.project.spec.guest):
         return
     record(new.project).write(planned := replace(lines, text=_text_for(new.project, lines)))
-    containers, name = Containers(new.project.spec.name, None), f"{new.project.spec.name}-move-rehearsal"
-    with progress.step(f"try {lines.service} with the new cluster"):
-        provide_service(new)
-        provide_service(new, only_here=True)
-        helpers.remove(containers, name)  # of a haop that was killed
-        try:
-            application.run_beside(planned, name, old.project.state, {"HAOP_LEADS_TO": "standby"})
-            for mode in ("verify-full", *(() if new.project.spec.require_tls else ("disable",))):
-                _await_login(new, containers, name, planned, mode)
-        finally:
-            helpers.remove(containers, name)
+    start = partial(application.run_beside, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
+    rehearsal.run(new, Endpoint(lines.service, lines.port), start, progress)
 
 
 def lead_to(cluster: Cluster, progress: Progress) -> None:
@@ -133,27 +120,3 @@ def _has_other_cluster(project: Project, lines: Override) -> bool:
     with suppress(HaopError), connect_client() as docker:
         return bool((found := docker.of_service(lines)) and found["Labels"].get(GUEST) not in {None, project.spec.name})
     return False
-
-
-def _await_login(cluster: Cluster, containers: Containers, container: str, lines: Override, mode: str) -> None:
-    login, errors = cluster.accounts.application, [""]
-    variables = {"PGHOST": lines.service, "PGHOSTADDR": "127.0.0.1", "PGPORT": str(lines.port), "PGUSER": login.user}
-    variables |= {"PGDATABASE": login.database, "PGPASSWORD": login.password, "PGCONNECT_TIMEOUT": "5"}
-    variables |= {"PGSSLMODE": mode, "PGSSLROOTCERT": _AUTHORITY}
-    # Not the wrapper in /usr/local/sbin, which would log in as haop if this failed.
-    argv = (f"/usr/lib/postgresql/{cluster.project.spec.postgres}/bin/psql", "-XAtqw", "-c", "SELECT")
-
-    def has_logged_in() -> bool:
-        done = helpers.run_in(containers, container, argv, variables)
-        errors.append(shortened(one_line(" ".join(done.err.split()).removeprefix("psql: error: "))))
-        return not done.code
-
-    try:
-        wait_until(has_logged_in, deadline=_ROUTE_SECONDS, pause=0.2, waiting_for="a login")
-    except DeadlineExceeded:
-        log = " / ".join(helpers.last_lines(containers, container)) or "nothing"
-        raise HaopError(
-            f"{login.user} cannot use the new cluster through {lines.service}: {errors[-1]}; its log has: {log}",
-            hint=f"nothing has changed for clients; open the ports that this prints: haop -C {cluster.project.root} "
-            "doctor; then repeat the command",
-        ) from None

@@ -14,6 +14,7 @@ from docker.models.containers import Container
 
 INTERVAL_SECONDS, COMMAND_SECONDS, LOG_SECONDS = 5, 30, 30
 STATE_KEYS = ("Running", "Paused", "Restarting", "OOMKilled", "FinishedAt", "ExitCode", "Error")
+GUEST, _GUEST_USER = "io.haop.guest", "65534"  # that endpoint begins as root; see templates/endpoint/
 READ_ONLY_ERROR = re.compile(r"\S+ \S+ \S+ \[\d+\] 25006 \t[^\t]*\tERROR: ")  # by haop's log_line_prefix
 
 
@@ -58,10 +59,9 @@ def state(container: Container) -> dict[str, Any]:
 
 def execute(container: Container, argv: list[str]) -> str | None:
     """The standard output of a command, as the service's user; None if it fails."""
+    user = _GUEST_USER if GUEST in container.labels else container.attrs["Config"]["User"] or "postgres"
     try:
-        code, output = container.exec_run(
-            ["timeout", "10", *argv], user=container.attrs["Config"]["User"] or "postgres", stderr=False
-        )
+        code, output = container.exec_run(["timeout", "10", *argv], user=user, stderr=False)
     except docker.errors.APIError:  # it has just stopped
         return None
     assert isinstance(output, bytes), "only a stream is an iterator"

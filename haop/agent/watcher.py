@@ -46,6 +46,7 @@ class Watcher:
     def __init__(self, settings: Settings) -> None:
         self.nodes = settings["nodes"]
         self.project = f"com.docker.compose.project={settings['project']}"
+        self.guest = f"{reporter.GUEST}={settings['project']}"
         self.etcd = settings["etcd"]
         self.key = encoded(settings["key"])
         self.docker = docker.from_env()
@@ -85,9 +86,16 @@ class Watcher:
             LOG.warning("the container of the leader %s has ended: its key is deleted", name)
 
     def containers(self) -> dict[str, Container]:
-        """The containers of the cluster on this host, by service."""
-        found = self.docker.containers.list(all=True, filters={"label": self.project}, ignore_removed=True)
-        return {container.labels.get(SERVICE, ""): container for container in found}
+        """The containers of the cluster on this host, by service; also the endpoint in an application's project."""
+
+        def labelled(*labels: str) -> list[Container]:
+            return [*self.docker.containers.list(all=True, filters={"label": [*labels]}, ignore_removed=True)]
+
+        found = {container.labels.get(SERVICE, ""): container for container in labelled(self.project)}
+        for guest in labelled(self.guest, "com.docker.compose.oneoff=False"):
+            if guest.labels.get("io.haop.adopted") == guest.labels.get("com.docker.compose.project"):
+                found.setdefault("endpoint", guest)
+        return found
 
     def put(self, key: str, value: str) -> None:
         self.etcd_kv("put", {"key": encoded(key), "value": encoded(value)})

@@ -241,8 +241,6 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     _require_empty(cluster)
     folder.check(cluster, restoring=True)
     cluster.runtime.check(cluster.settings())
-    services = [each for each in services if each.has_node] or services
-    restore_node(services[0], spec.nodes[0].name)  # it refuses before anything is created
     render.write(cluster.project, cluster.stack())
     cluster.runtime.create(cluster.services(), progress.step)
     with _services_stopped_on_error(cluster):

@@ -81,20 +81,10 @@ def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:
 
 
 def restore_node(service: BackupService, primary: str) -> str:
-    """The node that gets the restored data: the primary, or with several hosts a node on the repository's host.
-
-    Raises:
-        Refused: that host has no node.
-    """
-    cluster = service.cluster
-    spec = cluster.project.spec
-    if not spec.hosts:
-        return primary
-    host = spec.host_of(service.name)
-    if not (here := [node.name for node in spec.nodes if node.host == host]):
-        hint = "copy their folder to a host with a node, and name it in haop.toml: backup.host; then haop up"
-        raise Refused(f"the backups are on {host}, which has no node that could begin with them", hint=hint)
-    return primary if primary in here else here[0]
+    """The node that gets the restored data: one on the repository's host if there is one, which saves a copy."""
+    spec = service.cluster.project.spec
+    here = [node.name for node in spec.nodes if spec.hosts and node.host == spec.host_of(service.name)]
+    return here[0] if here and primary not in here else primary
 
 
 class ClusterRestore:

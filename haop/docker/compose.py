@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -117,6 +118,17 @@ def send(image: str, engine: str, report: Callable[[str], None]) -> None:
     """
     copy = 'docker save "$1" | DOCKER_CONTEXT= DOCKER_HOST="$2" docker load'
     watch(("sh", "-c", copy, "sh", image, engine), report, environment=_environment())
+
+
+def pipe(sender: tuple[str, Sequence[str]], receiver: tuple[str, Sequence[str]]) -> None:
+    """Feed the output of one temporary container to another. Each is an engine, and the arguments of `docker run`.
+
+    Raises:
+        CommandFailed: the receiver has failed; it must notice an input that is cut short.
+    """
+    start = ("docker", "run", "--rm", "--interactive", "--network=none", "--log-driver=none")
+    commands = (shlex.join((start[0], "--host", engine, *start[1:], *rest)) for engine, rest in (sender, receiver))
+    watch(("sh", "-c", " | ".join(commands)), lambda _line: None, environment=_environment() | {"DOCKER_CONTEXT": ""})
 
 
 def build(image: str, folder: Path, arguments: Mapping[str, str], report: Callable[[str], None]) -> None:

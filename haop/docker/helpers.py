@@ -237,6 +237,17 @@ def remove(containers: Containers, container: str) -> None:
         containers.client.remove_container(container, force=True, v=True)
 
 
+def labelled(containers: Containers, label: str) -> dict[str, dict[str, str]]:
+    """The containers with that label, of any project, each with all its labels."""
+    with translate_errors("list containers"):
+        return {each["Id"]: each["Labels"] for each in containers.client.containers(all=True, filters={"label": label})}
+
+
+def remove_labelled(containers: Containers, label: str) -> None:
+    for container in labelled(containers, label):
+        remove(containers, container)
+
+
 def last_lines(containers: Containers, container: str) -> list[str]:
     """The last errors in the log of any container, or else its last lines."""
     with translate_errors(f"read the log of {container}"), suppress(APIError):
@@ -304,6 +315,12 @@ def remove_volume(containers: Containers, volume: str) -> None:
     """Remove a volume, unless it is missing or in use."""
     with translate_errors(f"remove the volume {volume}"), suppress(APIError):
         containers.client.remove_volume(volume)
+
+
+def ensure_network(containers: Containers, name: str) -> None:
+    with translate_errors(f"create the network {name}"):
+        if not any(each["Name"] == name for each in containers.client.networks(names=[name])):
+            containers.client.create_network(name)
 
 
 def ensure_folder(containers: Containers, image: str, path: str) -> set[str]:

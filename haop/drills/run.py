@@ -126,7 +126,9 @@ class DrillRun:
             raise NoPrimary("drill not started: there is no standby to promote", hint="add a node to haop.toml")
         wanted = "endpoint" if self.drill.through_endpoint else self.options.route
         wanted = "direct" if self.drill.through_network else wanted
-        self.route = workload.choose(self.cluster, wanted, assessment.status.primary.name)
+        self.route = workload.choose(
+            self.cluster, wanted, assessment.status.primary.name, loses_host=self.drill.loses_host
+        )
         preflight.require_idle(self.cluster, assessment.status.primary.name)
         preflight.require_connections(self.cluster, assessment.status.primary.name, self.options.load.connections)
         self.codes_before = {each.code for each in assessment.findings if each.severity is not Severity.INFO}

@@ -58,17 +58,20 @@ class Route:
 DIRECT = Route()
 
 
-def choose(cluster: Cluster, wanted: str | None, target: str) -> Route:
+def choose(cluster: Cluster, wanted: str | None, target: str, *, loses_host: bool = False) -> Route:
     """The route of that name; without a name, the endpoint if this machine can reach one.
 
-    Over several hosts it is not the endpoint on the host of `target`, the node that the drill harms.
+    Over several hosts it is preferably not on the host of `target`, the node that the drill harms; with `loses_host`,
+    it never is.
 
     Raises:
         Refused: the endpoint was requested, but cannot be used.
     """
     spec = cluster.project.spec
-    if wanted != "direct" and (route := _over_hosts(cluster, target) if spec.hosts else _on_this_machine(cluster)):
-        return route
+    if wanted != "direct":
+        route = _over_hosts(cluster, target, loses_host=loses_host) if spec.hosts else _on_this_machine(cluster)
+        if route:
+            return route
     if wanted != "endpoint":
         return DIRECT
     if not spec.endpoint:
@@ -83,17 +86,27 @@ def _on_this_machine(cluster: Cluster) -> Route | None:
     return Route(writes, _address(cluster, ReplicaEndpoint.name)) if writes else None
 
 
-def _over_hosts(cluster: Cluster, target: str) -> Route | None:
+def endpoint_over_hosts(cluster: Cluster, target: str) -> tuple[running.Running, str] | None:
+    """The endpoint that the clients of a drill use, and its machine."""
+    spec = cluster.project.spec
+    found = [(each, each.place or spec.host_of(each.name)) for each in running.find(cluster)]
+    return min(found, key=lambda each: each[1] == spec.host_of(target), default=None)
+
+
+def _over_hosts(cluster: Cluster, target: str, *, loses_host: bool) -> Route | None:
     """Through ssh: an endpoint may admit only the clients of its own host."""
     from haop.runtimes.hosts import ssh  # noqa: PLC0415 - only needed over hosts
 
-    spec = cluster.project.spec
-    names = [each.name for each in running.find(cluster) if not each.place]
-    if not (spec.endpoint and names):
+    spec, found = cluster.project.spec, endpoint_over_hosts(cluster, target)
+    if not (spec.endpoint and found) or (loses_host and found[1] == spec.host_of(target)):
         return None
-    host = spec.hosts.host(spec.host_of(min(names, key=lambda name: spec.host_of(name) == spec.host_of(target))))
+    endpoint, machine = found
     with suppress(HaopError):
-        return Route(*(Endpoint(LOOPBACK, ssh.local_port(host, port)) for port in spec.endpoint.ports))
+        if not endpoint.place:
+            return Route(*(ssh.local_end(spec.hosts.host(machine), Endpoint(LOOPBACK, n)) for n in spec.endpoint.ports))
+        address = Endpoint(running.guests(cluster).address(machine), INNER_PORT)
+        host = next((each for each in spec.hosts.machines if each.name == machine), None)
+        return Route(local) if _is_reachable(local := ssh.local_end(host, address) if host else address) else None
     return None
 
 

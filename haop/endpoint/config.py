@@ -65,7 +65,7 @@ class PrimaryEndpoint(Sidecar):
 
     @classmethod
     def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
-        return cls.of(endpoint) if endpoint.service and cls is PrimaryEndpoint else None
+        return cls.of(endpoint) if endpoint.guest and cls is PrimaryEndpoint else None
 
     @classmethod
     def of(cls, settings: ProxySpec) -> Self:
@@ -73,7 +73,7 @@ class PrimaryEndpoint(Sidecar):
 
     @property
     def guest_of(self) -> str | None:
-        return self.settings.service
+        return self.settings.guest
 
     def service(self, context: SidecarContext) -> Service:
         """The service logs in to the nodes as the monitoring role."""
@@ -158,6 +158,10 @@ class HostEndpoint(PrimaryEndpoint):
     def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
         return None if endpoint.service else cls.of(endpoint)
 
+    @property
+    def guest_of(self) -> None:
+        """None: it is in its host's own network."""
+
     def on(self, host: str) -> Self:
         return replace(self, host=host)
 
@@ -196,7 +200,7 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
         raise Refused(
             "this cluster has no endpoint", hint=f"add to haop.toml: [endpoint] and port = {PORT}; then: haop up"
         )
-    if network and (spec.deployment.has_service_network or (endpoint.service and not read)):
+    if network and (spec.deployment.has_service_network or endpoint.network or (endpoint.service and not read)):
         return Endpoint(REPLICA_NAME if read else endpoint.service or PRIMARY_NAME, INNER_PORT)
     if port := endpoint.replica_port if read else endpoint.port:
         return Endpoint(endpoint.client_address, port)

@@ -8,12 +8,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.cluster.routes import Route
-from haop.endpoint import findings, running
+from haop.endpoint import findings, network, running
 from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
 from haop.engines.base import EventCallback, Promotion
 from haop.errors import DeadlineExceeded, Refused
@@ -24,9 +23,6 @@ from haop.model.status import ClusterStatus
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
-
-if TYPE_CHECKING:
-    from haop.runtimes.hosts.runtime import HostsRuntime
 
 _HOLD_SECONDS = 10  # then clients resume, even if haop has died
 _READY_SECONDS = 10.0
@@ -55,10 +51,16 @@ class EndpointFeature(Feature):
                 raise Refused(f"port {port} of {name} is in use by {holder}", hint=hint)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
-        provide_service(cluster)
+        running.provide_service(cluster)
+        network.renew(cluster)
 
     def after_join(self, cluster: Cluster, start: Path) -> None:
-        provide_service(cluster, only_here=True)
+        running.provide_service(cluster, only_here=True)
+        network.join(cluster)
+
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
+        network.reclaim(cluster)
+        return False
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Wait until the endpoint leads to the primary, also on an older timeline after a reinstatement."""
@@ -94,7 +96,7 @@ class EndpointFeature(Feature):
                     yield Route(
                         address=Endpoint(LOOPBACK, endpoint.port), failure=replace(failure, node=each), inside=each
                     )
-            for containers in _hosts(cluster).guests.running().values() if spec.guest else ():
+            for containers in running.guests(cluster).running().values() if spec.guest else ():
                 yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name, engine=containers)
         elif spec.deployment.in_containers and (spec.guests or not endpoint.port or endpoint.listen != LOOPBACK):
             yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name)
@@ -133,19 +135,6 @@ class EndpointFeature(Feature):
 
 
 FEATURE = EndpointFeature()
-
-
-def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
-    """Over hosts: write the files of the application's service; see `Guests.provide`."""
-    if guest := cluster.project.spec.guest:
-        _hosts(cluster).guests.provide(cluster.sidecar(guest.name), only_here=only_here)
-
-
-def _hosts(cluster: Cluster) -> "HostsRuntime":
-    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
-
-    assert isinstance(cluster.runtime, HostsRuntime)
-    return cluster.runtime
 
 
 def _accept_older_timeline(cluster: Cluster) -> None:

@@ -1,15 +1,15 @@
 """Findings about how applications reach the primary."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 
 from haop.cluster import Cluster
-from haop.endpoint import running
+from haop.endpoint import network, running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.running import Running
 from haop.errors import HaopError
-from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
+from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME
 from haop.model.finding import Finding, Severity
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
@@ -33,16 +33,32 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     problems = [None] * len(endpoints) if is_served else running.on_each(endpoints, problem)
     for endpoint, why in zip(endpoints, problems, strict=True):
         yield from _of_endpoint(cluster, endpoint, why)
+    if not any(endpoint.place for endpoint in endpoints) and (places := running.stopped_guests(cluster)):
+        yield _stopped(cluster, places)
     for standby in status.standbys:
         with suppress(HaopError):  # its host may have stopped answering
             yield from _writes_to(cluster, standby.name)
+
+
+def _stopped(cluster: Cluster, places: Sequence[str]) -> Finding:
+    """A spare copy of the application may be stopped, but not every one."""
+    service, where = cluster.project.spec.adopted_service, " and ".join(places)
+    start = f"in the folder of your Compose file: docker compose up --detach {service}" if service else "haop up"
+    return Finding(
+        code="addon-down",
+        severity=Severity.WARNING,
+        node=PrimaryEndpoint.name,
+        message=f"{service or PRIMARY_NAME} is stopped on {where}, and runs on no other host",
+        hint=f"start it on {where}; {start}",
+    )
 
 
 def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterator[Finding]:
     name, service = endpoint.name, cluster.project.spec.adopted_service
     where = f" on {endpoint.place}" if endpoint.place else ""
     if why:
-        log = f"docker compose logs {service}{where}" if endpoint.place else f"haop logs --node {name}"
+        log = f"docker compose logs {service}" if service else f"docker logs {network.container(cluster.project.spec)}"
+        log = f"{log}{where}" if endpoint.place else f"haop logs --node {name}"
         yield Finding(
             code="endpoint-refused",
             severity=Severity.ERROR,
@@ -50,19 +66,21 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterat
             message=f"the endpoint{where} does not lead to the primary: {why}",
             hint=f"repair it: haop up; see why: {log}",
         )
-    elif service and _is_outdated(cluster, endpoint):
+    elif (service or endpoint.place) and _is_outdated(cluster, endpoint):
+        own = f"in the folder of your Compose file{where}: docker compose up --detach {service}"
         yield Finding(
             code="restart-needed",
             severity=Severity.INFO,
-            message=f"not yet in effect: the settings or the script of the endpoint, which runs as {service}{where}",
-            hint=f"haop up; then in the folder of your Compose file{where}: docker compose up --detach {service}",
+            message=f"not yet in effect: the settings or the script of the endpoint, which runs as "
+            f"{service or PRIMARY_NAME}{where}",
+            hint=f"haop up; then {own if service else f'{where.strip()}: haop join'}",
         )
-    if not endpoint.place and (at := _last_restart(cluster, name)):
+    if at := _last_restart(cluster, endpoint):
         yield Finding(
             code="endpoint-restarted",
             severity=Severity.INFO,
             node=name,
-            message=f"the endpoint died {elapsed(at, SYSTEM_CLOCK.now())} ago, and was started again: "
+            message=f"the endpoint{where} died {elapsed(at, SYSTEM_CLOCK.now())} ago, and was started again: "
             "its clients were disconnected",
         )
 
@@ -95,9 +113,14 @@ def _is_outdated(cluster: Cluster, endpoint: Running) -> bool:
     return False
 
 
-def _last_restart(cluster: Cluster, name: str) -> datetime | None:
-    """The time of the latest recent restart, by the endpoint's own script or by the guard."""
-    since = SYSTEM_CLOCK.now() - _RECENT
+def _last_restart(cluster: Cluster, endpoint: Running) -> datetime | None:
+    """The time of the latest recent restart: by the endpoint's own script, by the guard, or over hosts by Docker."""
+    name, since = endpoint.name, SYSTEM_CLOCK.now() - _RECENT
+    if cluster.project.spec.hosts:
+        with suppress(HaopError, ValueError):  # it prints nothing if it has not died
+            if (ago := timedelta(seconds=int(endpoint.run("died")))) < _RECENT:
+                return SYSTEM_CLOCK.now() - ago
+        return None
     by_script = (line.at for line in cluster.runtime.logs([name], since=since) if "HAProxy was killed" in line.message)
     by_guard = (event.at for event in cluster.project.events(since) if (event.action, event.node) == (RESTART, name))
     return max((*by_script, *by_guard), default=None)

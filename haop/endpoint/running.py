@@ -5,12 +5,15 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from haop.cluster import Cluster
 from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
 from haop.errors import HaopError
 from haop.model.service import State
+
+if TYPE_CHECKING:
+    from haop.runtimes.hosts.guests import Guests
 
 _LOG = logging.getLogger(__name__)
 _FORMER_IMAGE = "haproxy:"  # over hosts, an earlier release's endpoint has no script until `haop up` replaces it
@@ -46,15 +49,27 @@ def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
 def _guests(cluster: Cluster) -> list[Running]:
     if not cluster.project.spec.guest:
         return []
-    from haop.runtimes.compose import scripts  # noqa: PLC0415 - only a cluster in containers needs these
-    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415
+    service = cluster.sidecar(PrimaryEndpoint.name)
+    return [Running(service.name, run, place) for place, run in guests(cluster).scripts(service).items()]
+
+
+def stopped_guests(cluster: Cluster) -> list[str]:
+    """Over hosts: the machines on which the application's service exists, and does not run."""
+    states = guests(cluster).states() if cluster.project.spec.guest else {}
+    return [place for place, is_running in states.items() if not is_running]
+
+
+def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
+    """Over hosts: write the files of the application's service; see `Guests.provide`."""
+    if guest := cluster.project.spec.guest:
+        guests(cluster).provide(cluster.sidecar(guest.name), only_here=only_here)
+
+
+def guests(cluster: Cluster) -> "Guests":
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
 
     assert isinstance(cluster.runtime, HostsRuntime)
-    name, places = PrimaryEndpoint.name, cluster.runtime.guests.running()
-    return [
-        Running(name, partial(scripts.run_script, containers, cluster.sidecar(name)), place)
-        for place, containers in places.items()
-    ]
+    return cluster.runtime.guests
 
 
 def on_each(endpoints: Sequence[Running], act: Callable[[Running], T]) -> list[T]:

@@ -361,6 +361,7 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
     slot = status.slot(node.slot)
     needs_rebuild = status.node(node.name).service.needs_rebuild or status.lacks_wal(node.name)
     command = f"haop rebuild {node.name}" if needs_rebuild else "haop up"
+    is_silent = status.node(node.name).service.state is State.UNKNOWN
     if slot is None:
         yield Finding(
             code="slot-missing",
@@ -375,7 +376,7 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
             severity=Severity.ERROR,
             node=node.name,
             message=f"the replication slot of {node.name} is lost: it fell behind by more than max_slot_wal_keep_size",
-            hint=f"clone it again: haop rebuild {node.name}",
+            hint=SILENT_HOST if is_silent else f"clone it again: haop rebuild {node.name}",
         )
     elif not slot.active and not status.replay_hold(node.name):
         yield Finding(
@@ -383,7 +384,7 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
             severity=Severity.WARNING,
             node=node.name,
             message=f"the replication slot of {node.name} is inactive; it retains {size(slot.retained_bytes)} of WAL",
-            hint=f"bring {node.name} back: {command}",
+            hint=SILENT_HOST if is_silent else f"bring {node.name} back: {command}",
         )
 
 

@@ -9,11 +9,12 @@ import socket
 import threading
 import time
 import tomllib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -46,10 +47,26 @@ from haop.system.clock import scaled
 _CACHED_SECONDS, _STALE_SECONDS, _CONNECT_SECONDS = 1.0, 90.0, 1.5
 
 
-class _NoGuests(Guests):
-    def running(self) -> dict[str, Any]:
-        """No watcher reports the containers of the application."""
-        return {}
+class _ReportedGuests(Guests):
+    """The application's services on the hosts; no watcher reports those of other machines."""
+
+    def __init__(self, project: Project, reports: Callable[[], Mapping[str, Any]]) -> None:
+        super().__init__(project, {})
+        self._reports = reports
+
+    def states(self) -> Mapping[str, bool]:
+        found = {host: report["containers"].get(self._name) for host, report in self._reports().items()}
+        return {host: state["Running"] for host, state in found.items() if state}
+
+    def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
+        reports = self._reports().items()
+        return {host: partial(_output, each, service.name) for host, each in reports if service.name in each["outputs"]}
+
+
+def _output(report: Any, service: str, *arguments: str) -> str:
+    if (output := report["outputs"].get(service, {}).get(" ".join(arguments))) is None:
+        raise HaopError(f"the watcher has no answer from {service}")
+    return str(output)
 
 
 class ReportedRuntime(HostsRuntime):
@@ -57,7 +74,7 @@ class ReportedRuntime(HostsRuntime):
 
     def __init__(self, project: Project) -> None:
         super().__init__(project, "")
-        self.guests = _NoGuests(project, {})
+        self.guests = _ReportedGuests(project, self._all_reports)
         self._lock = threading.Lock()
         self._read_at = -_CACHED_SECONDS
         # For each host: its report, and when it changed. By this machine's clock, because the hosts' may differ.
@@ -78,12 +95,12 @@ class ReportedRuntime(HostsRuntime):
 
     def disk(self, name: str) -> DiskFacts | Gap:
         try:
-            return examination.parse_data_directory(name, self._output(name, DISK))
+            return examination.parse_data_directory(name, _output(self._report(name), name, DISK))
         except HaopError as error:
             return Gap(f"{name}: {error.message}")
 
     def run_script(self, service: Service, *arguments: str) -> str:
-        return self._output(service.name, " ".join(arguments))
+        return _output(self._report(service.name), service.name, *arguments)
 
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
@@ -138,17 +155,19 @@ class ReportedRuntime(HostsRuntime):
             return bool(self._report(service))
         return False
 
-    def _output(self, service: str, key: str) -> str:
-        if (output := self._report(service)["outputs"].get(service, {}).get(key)) is None:
-            raise HaopError(f"the watcher has no answer from {service}")
-        return str(output)
+    def _all_reports(self) -> Mapping[str, Any]:
+        found = {}
+        for host in self._spec.watched_hosts:
+            with suppress(HostUnreachable):
+                found[host] = self._report(f"{WATCHER}{host}")
+        return found
 
     def _report(self, service: str) -> Any:
         host = self._spec.host_of(service)
         with self._lock:
             if time.monotonic() - self._read_at > _CACHED_SECONDS:
                 self._read()
-            text, changed_at = self._reports[host]
+            text, changed_at = self._reports.get(host, ("", 0.0))  # a witness may have no watcher
         if not text or time.monotonic() - changed_at > _STALE_SECONDS:
             raise HostUnreachable(f"no report from {host}")
         return json.loads(text)

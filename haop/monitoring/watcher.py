@@ -21,9 +21,11 @@ def settings(spec: ClusterSpec, host: HostSpec, _secrets: Secrets) -> dict[str, 
     commands = {node.name: {DISK: ["sh", "-c", DATA_DIRECTORY]} for node in spec.nodes}
     of_pooler = {command: ["sh", "/etc/haop/pooler.sh", command] for command in ("pools", "check")}
     commands |= dict.fromkeys(poolers(spec.sidecars), of_pooler)
-    commands |= {name: {"check": ["sh", "/etc/haop/endpoint/endpoint.sh", "check"]} for name in to_primary(spec)}
+    of_endpoint = {command: ["sh", "/etc/haop/endpoint/endpoint.sh", command] for command in ("check", "died")}
+    commands |= dict.fromkeys(to_primary(spec), of_endpoint)
     commands |= {name: {"health": ["sh", "/etc/haop/backup.sh", "health"]} for name in archives(spec.sidecars)}
     own = {name: each for name, each in commands.items() if spec.host_of(name) == host.name}
+    own |= {spec.guest.name: of_endpoint} if spec.guest else {}
     return {"report": {"host": host.name, "key": reports_prefix(spec) + host.name, "commands": own}}
 
 

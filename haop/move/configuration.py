@@ -19,11 +19,12 @@ from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.spec import ClusterSpec
 from haop.operations import sizing
 from haop.operations.init import InitOptions, check_config, specification
+from haop.pooler.config import Pooler
 from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, Project, config_file, rendering
 from haop.runtimes.hosts.ssh import is_this_machine
 
-_STAYS = "it stays with the old cluster"
+_STAYS = "it keeps running in the old project, and uses the new cluster"
 _OF_THE_MACHINE = "only the nodes of one machine can have it"
 _SIZED = "chosen for the old machine"
 # The tables and keys that are not carried over, each with its reason unless that is obvious.
@@ -95,6 +96,8 @@ def _specification(old: ClusterSpec, folder: Path, options: InitOptions) -> Clus
     names = tuple(node.name for node in old.nodes)
     options = replace(options, postgres=old.postgres, engine="patroni", durability=str(old.durability))
     endpoint = _endpoint(old.endpoint) if old.endpoint else None
+    if endpoint and not endpoint.service and old.deployment.has_service_network:
+        endpoint = replace(endpoint, network=old.name, aliases=(*names, *old.sidecars.keys() & {Pooler.name}))
     if endpoint and not options.first_port:  # the nodes are in the networks of the hosts, as the endpoint's ports are
         is_free = (
             port

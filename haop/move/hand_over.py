@@ -11,6 +11,7 @@ from pathlib import Path
 from haop.adoption import hand_over as service
 from haop.cluster import Cluster
 from haop.cluster.feature import stop_features
+from haop.endpoint import network
 from haop.engines import work
 from haop.engines.base import Replaceable
 from haop.errors import HaopError, NoPrimary, Refused
@@ -152,6 +153,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
             services.begin_offsite_line(old, new)
             _require_same_collations(new)
             service.rehearse(old, new, progress)
+            network.rehearse(new, progress)
             confirm()
         if primary_of(old) != primary:
             raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
@@ -162,6 +164,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         intent.begin(old.project, "move", primary)
         try:
             service.lead_to(new, progress)
+            network.take_over(old, new, progress)
             last = old_engine.retire(progress)
             new_engine.await_final_record(last)
         except HaopError as error:

@@ -7,7 +7,9 @@ from haop.backup.config import Archive, Offsite, archives
 from haop.backup.service import BackupService, started
 from haop.cluster import Cluster
 from haop.docker import compose, helpers
+from haop.endpoint import network
 from haop.errors import CommandFailed, HaopError, HostUnreachable
+from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME
 from haop.model.config.hosts import TUNNEL
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM
 from haop.model.config.spec import ClusterSpec, node_image
@@ -91,11 +93,14 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
     if before and after and before != after:
         yield f"[backup]: new backups go to {after}; the earlier ones stay in {before}"
     if not spec.hosts:
-        if old.project.spec.guest:
-            yield f"{spec.adopted_service}: only on this machine it leads here; stop the application's copies elsewhere"
+        if old.project.spec.guest and spec.endpoint:
+            yield f"{spec.endpoint.service or PRIMARY_NAME}: only this machine's leads here; stop the copies elsewhere"
         return
     if service := spec.adopted_service:
         yield f"{service}: its container is replaced within about a second; then its clients wait for the hand-over"
+    if spec.endpoint and (name := spec.endpoint.network):
+        names = ", ".join((PRIMARY_NAME, REPLICA_NAME, *spec.endpoint.aliases))
+        yield f"[endpoint]: on this machine's network {name} these names lead to the new cluster: {names}"
     if poolers(spec.sidecars):
         yield "[pooler]: it listens on 127.0.0.1 of each host; for applications elsewhere: haop dsn --route direct"
     if Offsite.name in spec.sidecars:
@@ -129,6 +134,7 @@ def begin_offsite_line(old: Cluster, new: Cluster) -> None:
 def stop(cluster: Cluster) -> None:
     """Free the store and the ports for the other cluster. Redis and the application keep running."""
     spec = cluster.project.spec
+    network.remove(cluster)
     sidecars = [
         name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING and not sidecar.guest_of
     ]

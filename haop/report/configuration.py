@@ -16,6 +16,7 @@ _NAMES = (
     "etcd.version", "backup.repository", "backup.host", "monitoring.host", "notify.host", "local.bindir", "local.user",
     "endpoint.service", "offsite.region", "compose.image", "offsite.image", "redis.image", "web.image",
     "database.extensions", "databases.name", "databases.owner", "databases.extensions", "roles.name",
+    "endpoint.network", "endpoint.aliases",
 )  # fmt: skip
 # The tables and keys whose values stay, as far as `Redactor.text` allows.
 _SETTINGS = (

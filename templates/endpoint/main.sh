@@ -7,16 +7,26 @@ serve() {
     if [ ! -x "$1" ]; then log_line FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
     mkdir -p "$HAOP_STATE"
     rm -f "$HAOP_STATE"/*
+    if [ "${HAOP_LEADER_KEY:-}" ]; then note_start; fi
     cd "${0%/*}"
     watch_nodes &
     if [ "${HAOP_LEADER_KEY:-}" ]; then watch_voters & fi
     announce
     if [ "${HAOP_REPLICA_PORT:-}" ]; then serve_reads "$@" & fi
     server=
-    trap 'kill "$server" 2>/dev/null || true; await_nodes; exit 0' INT TERM
+    trap 'kill "$server" 2>/dev/null || true; await_nodes; note_stop; exit 0' INT TERM
     run_haproxy "$@"
     exit 1
 }
+
+# Over hosts Docker restarts a container that dies. That file outlasts it; after a reboot it has another boot's ID.
+is_serving=/var/tmp/haop-endpoint-serves
+note_start() {
+    if [ "$(cat "$is_serving" 2>/dev/null)" = "$(cat /proc/sys/kernel/random/boot_id)" ]; then note_death; fi
+    cat /proc/sys/kernel/random/boot_id >"$is_serving" || true
+}
+note_stop() { if [ "${HAOP_LEADER_KEY:-}" ]; then rm -f "$is_serving"; fi; }
+note_death() { date +%s >"$HAOP_STATE/died"; }
 
 serve_reads() {  # in the background: a second HAProxy, which uses the same reports
     export HAOP_LEADS_TO=standby HAOP_PORT="$HAOP_REPLICA_PORT"
@@ -33,6 +43,7 @@ run_haproxy() {  # its command; returns if it ends by itself
         server=$!
         if wait "$server" || [ "$?" -le 128 ]; then break; fi
         log_line WARNING 'HAProxy was killed: start it again'
+        note_death
     done
     log_line FATAL "HAProxy has ended: $(grep ALERT "$errors" | head -n 2)" >&2
 }
@@ -41,10 +52,13 @@ hold() { echo "$(($(date +%s) + $1))" >"$HAOP_STATE/hold"; }
 resume() { rm -f "$HAOP_STATE/hold"; }
 forget() { date +%s >"$HAOP_STATE/forget"; }
 check() { query 127.0.0.1 "$HAOP_PORT" 'SELECT pg_is_in_recovery()'; }
+# Docker does not restart a container that `docker kill` has ended.
+crash() { if [ "$in_container" ]; then kill -s KILL -- -1; fi; }
+died() { if [ -s "$HAOP_STATE/died" ]; then echo "$(($(date +%s) - $(cat "$HAOP_STATE/died")))"; fi; }
 settings() { echo "$HAOP_SCRIPT $HAOP_ALLOW ${HAOP_CA_UNTIL:-}"; }
 
 case ${1:-serve} in
-    admit | check | forget | hold | resume | say | serve | settings | stopped | stopping)
+    admit | check | crash | died | forget | hold | resume | say | serve | settings | stopped | stopping)
         action=${1:-serve}; if [ "$#" -gt 0 ]; then shift; fi; "$action" "$@" ;;
     *) log_line FATAL "unknown command: $1" >&2; exit 78 ;;
 esac

@@ -21,7 +21,9 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import await_archived, cleaned_up, restored_rows, rows, take_backup, with_repository, write
+from tests.compose import stacks
 from tests.conftest import require_compose
+from tests.django.serving import Browser
 from tests.hosts.site import machines
 from tests.hosts.support import move_target
 from tests.monitoring.receiver import Receiver
@@ -91,6 +93,61 @@ def test_services_follow_the_move_and_the_way_back(haop, folder, lost):
             with cleaned_up(folder / "copy") as copy:
                 assert rows(copy) == kept
             assert not [title for title in receiver.titles() if title.endswith("is the primary now")]
+
+
+def test_containers_of_the_stack_keep_their_addresses(haop, folder):
+    """haop's demo knows the nodes and the pooler by name, and verifies their certificates."""
+    require_compose()
+    made = support.make_project(
+        folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES, guard=True, redis=True, endpoint=True
+    )
+    browser, name = Browser(f"http://127.0.0.1:{(port := support.free_ports(1))}"), made.project.spec.name
+    made = stacks.append_toml(made, f"\n[web]\nport = {port}\nlistens_on = 8000\n{pooler_table('compose')}")
+
+    def serves(cluster):
+        def is_standby(host):
+            target = f"host={host} user=shop dbname=shop sslmode=disable password={made.secrets.database_password}"
+            image, query = f"postgres:{support.PATRONI_POSTGRES}", "SELECT pg_is_in_recovery()"
+            return stacks.docker("run", "--rm", "--network", name, "--entrypoint=psql", image, "-XAtc", query, target)
+
+        wait_until(lambda: [*map(is_standby, ("db", "db-replica"))] == ["f", "t"], deadline=30, waiting_for="db")
+        assert haop("-C", str(cluster.project.root), "status").code == 0
+
+    def beats(cluster):
+        server = (
+            cluster.project.spec.name if cluster.project.spec.hosts else support.primary_of(cluster)
+        )  # its cluster_name
+
+        def has_written():
+            answer = browser.post("/api/beat/")
+            return answer.status == 200 and answer.json["node"] == server
+
+        wait_until(has_written, deadline=90, pause=0.5, waiting_for="a write of the application")
+        health = browser.get("/api/health/").json
+        assert (health["redis"], browser.get("/report/").status) == ("connected", 200)
+
+    with support.running(made) as old, move_target(old, folder / "new") as new:
+        wait_until(lambda: browser.get("/").status == 200, deadline=120, waiting_for="the application")
+        for arguments, active in ((["new"], new), (["--back"], old), (["new"], new)):
+            done = haop("-C", "old", "move", *arguments, "--yes")
+            assert done.code == 0, done.err + done.out
+            serves(active)
+            beats(active)
+        assert haop("-C", "old", "down", "--volumes", "--yes").code == 0
+        serves(new)
+        again = haop("-C", "old", "up")
+        assert (again.code, "leads to the cluster in" in again.err) == (2, True), again.err
+
+        stacks.docker("stop", f"{new.project.spec.name}-endpoint-db-1")
+        assert "db is stopped on" in haop("-C", "new", "status").out
+        assert haop("-C", "new", "up").code == 0
+        serves(new)
+
+        support.sql(new, support.primary_of(new), "ALTER ROLE haop_pooler NOLOGIN")
+        new.runtime.stop("pooler-h1")
+        new.runtime.start(new.sidecar("pooler-h1"))
+        assert "pooler-refused" in haop("-C", "new", "status", "--json").out
+    stacks.try_docker("network", "rm", name)
 
 
 def test_edits_after_a_declined_move_take_effect_before_writes_stop(haop, folder):

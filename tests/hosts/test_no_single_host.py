@@ -164,6 +164,13 @@ def test_endpoint_has_findings_and_drills_go_through_it(site):
     site.await_health()
 
 
+def test_endpoint_that_dies_is_started_again_and_reported(site):
+    site.receiver.messages.clear()
+    report = json.loads(site.haop("drill", "run", "endpoint-killed", "--yes", "--json").stdout)
+    assert (report["verdict"], report["lost"], report["refused_writes"] > 0) == ("passed", [], True), report
+    wait_until(lambda: "died" in " ".join(site.receiver.titles()), deadline=150, pause=1, waiting_for="the alert")
+
+
 _SIGNAL_HAPROXY = "for each in /proc/[0-9]*; do grep -qsx haproxy $each/comm && kill -$0 ${each#/proc/}; done; true"
 
 
@@ -208,6 +215,22 @@ def test_sender_that_was_cut_off_is_reported_and_sends_no_old_news(site):
     wait_until(lambda: len(silent()) > 1, deadline=120, pause=0.5, waiting_for="the recovery")
     site.await_health(180)
     assert silent() == [f"{site.name}: {title}", f"{site.name}: solved: {title}"]
+
+
+def test_cluster_is_restored_from_a_host_without_a_node(site):
+    config, repository = site.root / "haop.toml", site.root.with_name("backups")
+    repository.mkdir()
+    del site.nodes["db3"]
+    site.edit()
+    config.write_text(f'{config.read_text()}[backup]\nrepository = "{repository}"\nhost = "h3"\ntimes = []\n')
+    site.haop("up", "--prune", "--yes")
+    site.ok("backup")
+    site.sql("INSERT INTO numbers VALUES (1)")
+    site.ok("restore-point", "good")
+    site.sql("INSERT INTO numbers VALUES (2)")
+    site.haop("restore", "--to-name", "good", "--yes")
+    assert site.sql("SELECT n, (SELECT count(*) FROM ballast) FROM numbers") == [(1, 50000)]
+    assert "haop-restore" not in docker("-H", site.hosts["h3"].engine, "volume", "ls")
 
 
 def test_etcd_trusts_the_renewed_authority_after_the_old_one_has_expired(folder, monkeypatch):

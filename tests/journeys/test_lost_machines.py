@@ -110,7 +110,7 @@ def sql(shell, statement):
     return shell.run("docker", "compose", "exec", "-T", "db", "psql", "-XAt", "-U", "miniflux", "-c", statement)
 
 
-def adopt(site):
+def adopt(site, before=lambda _shell: None):
     shell = site.shells[0]
     shutil.copytree(HERE / "miniflux" / "stack", shell.folder)
     file = shell.folder / COMPOSE_FILE
@@ -120,6 +120,7 @@ def adopt(site):
     wait_until(lambda: not shell.attempt(*ready).returncode, deadline=90, pause=0.5, waiting_for="the database")
     client = site.start_application(shell)
     sql(shell, "INSERT INTO api_keys (user_id, token, description) VALUES (1, 'of-the-journey', 'journey')")
+    before(shell)
     shell.haop("adopt", "db", "--yes", "--backup", str(site.backups))
     config, env = shell.folder / OLD / "haop.toml", shell.folder / OLD / ".env"
     config.write_text(
@@ -192,6 +193,11 @@ def test_move_back_returns_the_service_with_every_write(site):
     with writing(client, "failover", site.acknowledged):
         Shell(site.hosts[int(primary[2:]) - 3], "/").run("docker", "kill", f"{NEW}-{primary}-1")
     first.haop("up", "--yes")
+    report = json.loads(first.haop("drill", "run", "endpoint-killed", "--yes", "--json"))
+    assert (report["route"], report["lost"]) == ("endpoint", [])
+    first.run("docker", "compose", "stop", "db")
+    wait_until(lambda: "db is stopped on h1" in str(site.receiver.messages), deadline=180, waiting_for="the alert")
+    first.run("docker", "compose", "up", "--detach", "db")
     with writing(client, "move back", site.acknowledged):
         first.haop("move", "--back", "--yes")
     assert site.acknowledged <= client.read()
@@ -199,3 +205,21 @@ def test_move_back_returns_the_service_with_every_write(site):
     first.haop("-C", NEW, "down", "--volumes", "--yes")
     client.write("After the new cluster")
     assert json.loads(first.haop("status", "--json"))["cluster"] == OLD
+
+
+@pytest.mark.soak_only
+def test_move_of_5_gb_under_load_stops_writes_for_at_most_10_s(site):
+    """The gap is the longest time between two commits of the application, by the server's clock."""
+    first, pgbench = site.shells[0], ("pgbench", "--username=miniflux", "--host=db", "--no-vacuum")
+    fill = ("docker", "compose", "exec", "-T", "db", "pgbench", "--username=miniflux", "--initialize", "--scale=340")
+    client = adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp"))
+    sql(first, "ALTER TABLE categories ADD at timestamptz DEFAULT clock_timestamp()")
+    password = re.search(r"POSTGRES_PASSWORD\W+(\w+)", (first.folder / COMPOSE_FILE).read_text())[1]
+    load = f"while :; do PGPASSWORD={password} {' '.join(pgbench)} --client=4 --rate=100 --time=3600; sleep 0.1; done"
+    first.run("docker", "run", "--detach", "--network=miniflux_default", "--entrypoint=sh", IMAGE, "-c", load)
+    move(site, client)
+    gaps = "SELECT extract(epoch FROM at - lag(at) OVER (ORDER BY at)) FROM categories WHERE title LIKE 'During%'"
+    gap = float(sql(first, f"SELECT max(gap) FROM ({gaps}) AS gaps (gap)"))
+    facts = sql(first, "SELECT pg_size_pretty(pg_database_size('miniflux')), count(*) FROM pgbench_history")
+    print(f"writes stopped for {gap:.1f} s; size and transactions of pgbench: {facts}")
+    assert gap <= 10

@@ -20,6 +20,7 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project
 from tests.compose import stacks
 from tests.conftest import REQUIRED, require_compose
+from tests.monitoring.receiver import Receiver
 from tests.releases.versions import (
     CURRENT,
     FIRST,
@@ -154,8 +155,9 @@ def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
 @pytest.mark.matrix_only
 def test_endpoint_over_hosts_of_the_last_release_works_until_it_is_replaced():
     require_compose()
-    with released([*RELEASES][-1]) as old, project_of(old, "hosts") as project:
-        append(project / "haop.toml", f"[endpoint]\nport = {(port := support.free_ports(2))}")
+    with released([*RELEASES][-1]) as old, project_of(old, "hosts") as project, Receiver().running() as receiver:
+        append(project / "haop.toml", f"[endpoint]\nport = {(port := support.free_ports(2))}\n[notify]")
+        append(project / ".env", f"NOTIFY_URLS={receiver.url}")
         start(old, project)
 
         def through_endpoint():
@@ -169,6 +171,9 @@ def test_endpoint_over_hosts_of_the_last_release_works_until_it_is_replaced():
         assert through_endpoint() == "haproxy"
         healthy_primary(project, "up", "--yes")
         assert through_endpoint() == "haop-endpoint"
+        CURRENT.run(project, "notify", "test")
+        Cluster.of(load(project)).runtime.stop("proxy-here")
+        wait_until(lambda: "proxy-here" in str(receiver.messages), deadline=180, pause=1, waiting_for="an alert")
 
 
 @pytest.mark.differs("compose", cases="4fa7e4e")  # a fence that a release left in a volume

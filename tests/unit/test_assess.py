@@ -9,7 +9,7 @@ import pytest
 
 from haop.backup.config import Archive
 from haop.model.config.spec import ClusterSpec, Durability
-from haop.model.health import Health, assess, health
+from haop.model.health import SILENT_HOST, Health, assess, health
 from haop.model.lsn import Lsn
 from haop.model.server import Archiving, Fork
 from haop.model.service import ServiceState, State
@@ -337,3 +337,10 @@ def db1_is(state: State, reason: str, **known: Any) -> ClusterStatus:
 ])  # fmt: skip
 def test_the_hint_fits_the_situation(status: ClusterStatus, code: str, hint: str) -> None:
     assert [found.hint for found in assess(ASYNC, status) if found.code == code] == [hint]
+
+
+@pytest.mark.parametrize("wal_status", ["reserved", "lost"])
+def test_no_hint_about_a_node_on_a_silent_host_needs_that_host(wal_status):
+    silent = unreachable("db2", "no answer", service=ServiceState(State.UNKNOWN))
+    found = assess(ASYNC, cluster(primary("db1"), silent, slots=[slot("db2", active=False, status=wal_status)]))
+    assert [finding.hint for finding in found] == [SILENT_HOST] * 2

@@ -145,9 +145,9 @@ def _move(
     _print_differences(old, new, reasons)
     for slot in operation.uncopied_slots(old):
         ERR.print(f"the replication slot {slot} is not copied: create it again afterwards", style="yellow")
-    if (hosts := new.project.spec.hosts) and hosts.allow == () and not new.project.spec.guest:
+    if (hosts := new.project.spec.hosts) and hosts.allow == () and not new.project.spec.adopted_service:
         ERR.print(f"in {new.project.root} {ALLOW_REMARK}", style="yellow", soft_wrap=True)
-    elif hosts and hosts.allow and not new.project.spec.guest:
+    elif hosts and hosts.allow and not new.project.spec.adopted_service:
         admits = f"{new.project.root} admits clients only from its hosts and {', '.join(hosts.allow)}"
         ERR.print(f"{admits}; for others, add to allow under [patroni] there", style="yellow", soft_wrap=True)
     other, tolerated = (new, services.NEW_REPOSITORY_FINDINGS) if locked is old else (old, ())

@@ -140,8 +140,7 @@ def join(
     start = (folder(ctx) / directory).resolve()
     become_owner(start)
     done = join(start, name)
-    if done.project.spec.guest:
-        service = done.project.spec.adopted_service
+    if service := done.project.spec.hosts and done.project.spec.adopted_service:
         OUT.print(f"on this machine {service} leads to {done.project.spec.name}; next: docker compose up --detach")
         return
     if done.host:

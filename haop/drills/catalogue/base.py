@@ -22,6 +22,7 @@ class Drill(ABC):
     predictable: ClassVar[bool] = True  # whether the failover time can be estimated from the configuration
     variant: ClassVar[bool] = False  # a variant of another drill, omitted from the quick suite
     stops_all_nodes: ClassVar[bool] = False  # whether all nodes go down, so that reads fail too
+    loses_host: ClassVar[bool] = False  # whether, over several hosts, the target's whole host fails or is cut off
     moves_primary: ClassVar[bool] = False  # whether the drill performs a switchover
     on_standby: ClassVar[bool] = False  # whether it breaks a standby instead of the primary
     keeps_standbys: ClassVar[bool] = False  # whether every standby keeps streaming

@@ -18,6 +18,7 @@ class HostDown(Drill):
     expects = "a standby on another host takes over, with all acknowledged writes"
     fails_over = True
     hangs = True
+    loses_host = True
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Requires hosts that can fail independently."""

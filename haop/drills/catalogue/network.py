@@ -26,6 +26,7 @@ class Partition(Drill):
     """The primary keeps running while unreachable, and is reconnected later."""
 
     name = "partition"
+    loses_host = True
     does = "disconnects the primary from clients and standbys; it keeps running"
     rehearses = "a network failure"
     expects = "a standby takes over; the old primary accepts no write when it is back (split-brain)"

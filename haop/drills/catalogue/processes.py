@@ -1,15 +1,17 @@
 """Drills that kill, stop or freeze processes."""
 
 import signal
+from contextlib import suppress
 
 from haop.cluster import Cluster
-from haop.drills import queries
+from haop.drills import queries, workload
 from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.endpoint.config import PrimaryEndpoint
+from haop.endpoint.running import Running
+from haop.errors import HaopError
 from haop.guard import process
-from haop.model.config import limits
 from haop.model.service import State
 from haop.project import guard_hold
 from haop.system import pids
@@ -18,6 +20,9 @@ from haop.system.waiting import wait_until
 _STANDBY_DOWN_SECONDS = 1.0
 
 _ENDPOINT = PrimaryEndpoint.name
+
+
+_RESTART_SECONDS = 10
 
 
 class Kill(Drill):
@@ -209,37 +214,56 @@ class EndpointKilled(Drill):
     name = "endpoint-killed"
     does = "kills the endpoint, through which the clients write"
     rehearses = "a crash of HAProxy, an out-of-memory kill"
-    expects = "the guard starts it again; no standby is promoted, and nothing is lost"
+    expects = "it is started again; no standby is promoted, and nothing is lost"
     keeps_standbys = True
     through_endpoint = True
     witnesses = (Source.RUNTIME,)
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
-        if cluster.project.spec.hosts:
-            return limits.ENDPOINT_KILLED.reason
-        if _ENDPOINT not in cluster.project.spec.sidecars:
+        spec = cluster.project.spec
+        if not spec.endpoint:
             return "this machine has no endpoint"
-        guarded = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
-        return None if guarded else "no guard is running, or it is paused"
+        is_supervised = spec.hosts or (
+            process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        )
+        return None if is_supervised else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:
         """Kill the endpoint, and hold the guard until the runtime has confirmed the kill."""
+        if stage.cluster.project.spec.hosts:
+            endpoint = _of_clients(stage)
+            stage.mark_fault_start()
+            with suppress(HaopError):  # that command is killed, too
+                endpoint.run("crash")
+            return
         stage.fault_resources.enter_context(guard_hold.hold(stage.cluster.project, "drill"))
         stage.mark_fault_start()
         stage.cluster.runtime.kill(_ENDPOINT)
 
     def evidence(self, stage: Stage) -> str | None:
         """Check the state of the endpoint instead of a node."""
-        return None if stage.cluster.runtime.state(_ENDPOINT).state is State.RUNNING else "has lost its endpoint"
+        if not stage.cluster.project.spec.hosts:
+            return None if stage.cluster.runtime.state(_ENDPOINT).state is State.RUNNING else "has lost its endpoint"
+        with suppress(HaopError, ValueError):  # Docker has not started it yet
+            if int(_of_clients(stage).run("died")) < _RESTART_SECONDS:
+                return "has lost its endpoint"
+        return None
 
     def react(self, stage: Stage) -> None:
         stage.fault_resources.close()
         stage.hold(0.1)  # let responses in flight arrive
-        stage.await_writes("the guard to start the endpoint")
+        stage.await_writes("the endpoint to be started again")
 
     def undo(self, stage: Stage) -> None:
         """Start the endpoint, in case the guard has not."""
-        stage.cluster.runtime.start(stage.cluster.services()[_ENDPOINT])
+        if not stage.cluster.project.spec.hosts:
+            stage.cluster.runtime.start(stage.cluster.services()[_ENDPOINT])
+
+
+def _of_clients(stage: Stage) -> Running:
+    if not (found := workload.endpoint_over_hosts(stage.cluster, stage.target)):
+        raise HaopError("no endpoint is running", hint="haop status")
+    return found[0]
 
 
 DRILLS = (

@@ -11,8 +11,10 @@ from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.etcd import client
 from haop.etcd.client import Health
 from haop.etcd.https import SECONDS
+from haop.model.config.hosts import VOTER
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity, not_examined
+from haop.model.health import SILENT_HOST
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.runtimes.hosts import shared_files
@@ -29,6 +31,7 @@ _FULL = Finding(
 
 _HEALTH_SECONDS = 1.0
 _STORED = "the state in etcd"
+_NO_MAJORITY = "start one of these hosts; if they are lost for good: haop failover --accept-loss"
 
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
@@ -44,7 +47,7 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
     if Health.FULL in found.values():
         yield _FULL
     if silent := [name for name, each in zip(hosts.voters, found.values(), strict=True) if each is Health.SILENT]:
-        yield _unreachable_members(silent, len(hosts.voters))
+        yield _unreachable_members(nodes, silent)
         if len(silent) > len(hosts.voters) // 2:
             return  # Patroni itself waits for etcd, and does not answer
     yield from _pause(nodes, [member for member, each in found.items() if each is not Health.SILENT])
@@ -78,7 +81,9 @@ def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding
         )
 
 
-def _unreachable_members(silent: list[str], count: int) -> Finding:
+def _unreachable_members(nodes: PatroniNodes, silent: list[str]) -> Finding:
+    count = len(nodes.spec.voters)
+    is_lost = all(nodes.runtime.state(f"{VOTER}{host}").state is State.UNKNOWN for host in silent)
     left = count - len(silent)
     has_majority = left > count // 2
     effect = (
@@ -90,7 +95,7 @@ def _unreachable_members(silent: list[str], count: int) -> Finding:
         code="etcd-silent",
         severity=Severity.WARNING if has_majority else Severity.ERROR,
         message=f"etcd does not answer on {', '.join(silent)}: {effect}",
-        hint="start it: haop up; or check these hosts",
+        hint=SILENT_HOST if is_lost and has_majority else _NO_MAJORITY if is_lost else "start it: haop up",
     )
 
 

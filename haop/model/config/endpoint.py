@@ -27,6 +27,8 @@ class ProxySpec:
     allow: tuple[str, ...] = ()  # client networks, in addition to the endpoint's own
     service: str | None = None  # the service of the application's Compose project that the endpoint replaces
     stop_with_stack: bool = False  # the guard stops and starts the nodes with that service
+    network: str | None = None  # over hosts: a network of Docker on which it is db and db-replica, as on one machine
+    aliases: tuple[str, ...] = ()  # its further names there: those of the former nodes, and of the pooler
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
@@ -44,6 +46,8 @@ class ProxySpec:
             allow=tuple(table.texts("allow")),
             service=table.matching("service", _SERVICE, "the name of a Compose service"),
             stop_with_stack=table.flag("stop_with_stack", default=False),
+            network=table.matching("network", _SERVICE, "the name of a network of Docker"),
+            aliases=tuple(table.texts("aliases")),
         )
         table.close()
         spec._check(table)
@@ -52,6 +56,10 @@ class ProxySpec:
     def _check(self, table: Table) -> None:
         if self.stop_with_stack and not self.service:
             raise SpecError(table.key("stop_with_stack"), "only for a service that haop adopt has taken over")
+        if self.network and self.service:
+            raise SpecError(table.key("network"), "expected network or service, not both")
+        if self.aliases and not (self.network and all(map(_SERVICE.fullmatch, self.aliases))):
+            raise SpecError(table.key("aliases"), 'only with network; expected host names, such as ["db1", "db2"]')
         if self.port and self.port == self.replica_port:
             raise SpecError(table.key("replica_port"), f"{self.port} is already {table.key('port')}")
         try:
@@ -74,6 +82,8 @@ class ProxySpec:
         Raises:
             SpecError: a key is invalid with that runtime.
         """
+        if self.network and runtime != "hosts":
+            raise SpecError(f"{TABLE}.network", 'only with runtime = "hosts"')
         if runtime == "compose":
             return
         if self.service and runtime != "hosts":
@@ -90,6 +100,11 @@ class ProxySpec:
             raise SpecError(f"{TABLE}.listen", f'it runs on each host: expected "{LOOPBACK}" or "{EVERY_ADDRESS}"')
 
     @property
+    def guest(self) -> str | None:
+        """Its name as a service among the application's containers, if it runs there."""
+        return self.service or (PRIMARY_NAME if self.network else None)
+
+    @property
     def ports(self) -> tuple[int, ...]:
         """The ports that the endpoint publishes."""
         return tuple(filter(None, (self.port, self.replica_port)))
@@ -98,7 +113,7 @@ class ProxySpec:
     def names(self) -> tuple[str, ...]:
         """The endpoint's host names besides localhost. TLS ends at the servers, so their certificates need them."""
         own = () if self.listen in {LOOPBACK, EVERY_ADDRESS} else (self.listen,)
-        return PRIMARY_NAME, REPLICA_NAME, *filter(None, [self.service]), *own
+        return PRIMARY_NAME, REPLICA_NAME, *filter(None, [self.service]), *self.aliases, *own
 
     @property
     def client_address(self) -> str:

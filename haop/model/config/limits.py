@@ -30,11 +30,6 @@ MINOR_UPGRADE = Limit(
     "in haop.toml, set [compose] image to the new minor version on the same Debian release; then: haop up --yes; "
     "haop doctor",
 )
-ENDPOINT_KILLED = Limit(
-    "the drill `endpoint-killed`",
-    "over several hosts Docker restarts an endpoint that dies, but none that a drill has killed",
-    "haop drill failover",
-)
 APPLICATION = Limit(
     "`[redis]`, `[web]`",
     "these services would be lost with their host",
@@ -45,4 +40,4 @@ IMAGE = Limit(
     "Patroni needs apt-get and Python 3.11",
     "haop upgrade --by-dump --image IMAGE, before the move",
 )
-OVER_HOSTS = (GUARD, SALVAGE, ZERO_LOSS, SEED, MINOR_UPGRADE, ENDPOINT_KILLED, APPLICATION, IMAGE)
+OVER_HOSTS = (GUARD, SALVAGE, ZERO_LOSS, SEED, MINOR_UPGRADE, APPLICATION, IMAGE)

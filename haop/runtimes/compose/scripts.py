@@ -42,6 +42,7 @@ def run_isolated(
     data: PurePosixPath,
     node: str | None,
     folders: Mapping[str, str],
+    writable: Mapping[str, str] | None = None,
 ) -> Generator[bytes, None, None]:
     """Implements `Runtime.run_isolated` with a temporary container, which is removed when the generator is closed.
 
@@ -53,12 +54,13 @@ def run_isolated(
         data: the data directory of a node.
         node: put `HAOP_PLACE` next to this node's data directory; the service's name: use its container's mounts.
         folders: the mounts with the script and the passwords, from source to target.
+        writable: a mount that has the place of `data`, in place of a node's volume.
     """
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     assert service.image
     assert service.volume
-    target = data.with_name(f"{data.name}.{RESTORED}") if node else _TEMPORARY_DATA
+    target = data.with_name(f"{data.name}.{RESTORED}") if node or writable else _TEMPORARY_DATA
     more = {"HAOP_PLACE": str(target), "HAOP_PASSWORD_FILE": "/run/secrets/superuser_password"}  # the node's
     return run_isolated(
         containers,
@@ -69,6 +71,7 @@ def run_isolated(
         volumes_from=node,
         folders={} if node == service.name else {**folders, service.volume.target: service.volume.target},
         capabilities=service.capabilities,
+        writable=writable,
     )
 
 

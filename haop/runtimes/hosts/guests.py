@@ -4,9 +4,9 @@ The application's project creates and removes those containers. haop keeps their
 each copy of the application learns of new hosts and passwords, whoever runs `haop up`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
@@ -14,6 +14,7 @@ from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.service import Service
 from haop.project import Project
+from haop.runtimes.compose.scripts import run_script
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.stack import HostStack, on_each, packed
 
@@ -54,27 +55,47 @@ class Guests:
         if is_missing or self._has_own_volume():
             write(self.local)
 
-    def running(self) -> Mapping[str, "Containers"]:
-        """The engines on which the service runs, by the name of their host."""
-        found: dict[str, Containers] = {}
+    def states(self) -> Mapping[str, bool]:
+        """The machines that have a container of the service, and whether it runs."""
+        found: dict[str, bool] = {}
 
-        def look(name: str, containers: "Containers") -> None:
-            if (container := containers.inspect(self._name)) and container["State"]["Running"]:
-                found[name] = containers
+        def look(place: str) -> None:
+            if container := self._engine(place).inspect(self._name):
+                found[place] = container["State"]["Running"]
 
         with suppress(HaopError):
-            on_each(self._stacks, lambda stack: look(stack.host.name, stack.containers))
+            on_each(self._stacks, lambda stack: look(stack.host.name))
         if self._has_own_volume():
-            look(HERE, self.local)
+            look(HERE)
         return dict(sorted(found.items()))
+
+    def running(self) -> Mapping[str, "Containers"]:
+        """The engines on which the service runs, by the name of their machine."""
+        return {place: self._engine(place) for place, is_running in self.states().items() if is_running}
+
+    def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
+        """For each of these machines, a function that runs a command of the service's script."""
+        return {place: partial(run_script, containers, service) for place, containers in self.running().items()}
+
+    def address(self, place: str) -> str:
+        """Of the service's container, on that machine."""
+        found = self._engine(place).inspect(self._name)
+        networks = found["NetworkSettings"]["Networks"].values() if found else ()
+        if not (addresses := [each["IPAddress"] for each in networks if each["IPAddress"]]):
+            raise HaopError(f"the endpoint does not run on {place}")
+        return str(addresses[0])
+
+    def _engine(self, place: str) -> "Containers":
+        return self.local if place == HERE else self._stacks[place].containers
 
     def delete(self) -> None:
         """Remove the containers, and the volumes with the passwords."""
 
         def remove(containers: "Containers") -> None:
             from haop.docker import helpers  # noqa: PLC0415 - see above
+            from haop.docker.containers import GUEST  # noqa: PLC0415 - see above
 
-            containers.remove(self._name)
+            helpers.remove_labelled(containers, f"{GUEST}={self._spec.name}")
             helpers.remove_volume(containers, self._spec.guest_volume)
 
         if self._has_own_volume():

@@ -23,7 +23,7 @@ from haop.project import Project
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
-from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh
+from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh, staging
 from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.stack import HostStack, on_each
@@ -210,12 +210,11 @@ class HostsRuntime(Runtime):
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """Runs on the service's host, which must also be the node's host."""
+        """Runs on the service's host; the result is sent to a node on another one."""
         stack = self._stack(service.name)
-        if node and self._stack(node) is not stack:
-            hint = f"choose a host with a node: {service.name}.host in haop.toml; and copy the folder there"
-            raise Refused(f"{node} is not on {stack.host.name}, where the backups are", hint=hint)
         folders = {f"{self._spec.name}_{service.name}-files": "/etc/haop"}
+        if node and self._stack(node) is not stack:
+            return staging.run(self._spec, stack, service, arguments, report, to=(self._stack(node), node))
         secrets = {f"{self._spec.name}_{node}-files": "/run/secrets"} if node else {}
         return scripts.run_isolated(
             stack.containers,

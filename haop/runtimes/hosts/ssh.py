@@ -103,19 +103,19 @@ def is_this_machine(host: HostSpec) -> bool:
     return not host.docker.startswith("ssh:") or bool(routed(addresses) & addresses)
 
 
-def local_port(host: HostSpec, port: int) -> int:
-    """A port of this machine's loopback interface that leads to that port of the host's, until haop exits.
+def local_end(host: HostSpec, server: Endpoint) -> Endpoint:
+    """An address for this machine that leads to a server as the host reaches it, until haop exits.
 
     Raises:
         HostUnreachable, CommandFailed: ssh cannot connect, or cannot forward.
     """
     if is_this_machine(host):
-        return port
+        return server
     engine(host)
     with socket.create_server(("127.0.0.1", 0)) as probe:
         free = int(probe.getsockname()[1])
     control = _base_path(host).with_suffix(".control")
-    argv = ("-o", f"ControlPath={control}", "-L", f"127.0.0.1:{free}:127.0.0.1:{port}", *_target(host))
+    argv = ("-o", f"ControlPath={control}", "-L", f"127.0.0.1:{free}:{server.host}:{server.port}", *_target(host))
 
     def cancel() -> None:
         with suppress(CommandFailed):
@@ -123,7 +123,7 @@ def local_port(host: HostSpec, port: int) -> int:
 
     run(("ssh", "-O", "forward", *argv), environment=_environment(), timeout=_SECONDS)
     atexit.register(cancel)
-    return free
+    return Endpoint("127.0.0.1", free)
 
 
 def ssh_port(host: HostSpec) -> int | None:

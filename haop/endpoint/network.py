@@ -1,0 +1,169 @@
+"""`endpoint.network`: after a move, the names of the old stack's network lead to the cluster over hosts.
+
+Containers there keep their settings. Each name with a port of its own needs a container; they are a Compose project of
+the new cluster, on each machine on which `haop move` or `haop join` has started them.
+"""
+
+# ruff: noqa: PLC0415 - Docker's library takes 150 ms, and most commands do not need it here
+
+import json
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from haop.cluster import Cluster
+from haop.endpoint import rehearsal, running
+from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
+from haop.errors import HaopError, Refused
+from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
+from haop.model.config.spec import ClusterSpec
+from haop.model.service import Endpoint
+from haop.project import CONFIG, ENV, load, moved
+from haop.system import state_file
+from haop.system.progress import Progress
+
+if TYPE_CHECKING:
+    from haop.docker.containers import Containers
+
+_NETWORK, _FOLDER = "io.haop.network", "io.haop.folder"
+_POOLER, _POOLER_PORT = "pooler", 6432
+
+
+def container(spec: ClusterSpec) -> str:
+    """The name of the container that leads to the primary."""
+    return f"{_project(spec)}-{PRIMARY_NAME}-1"
+
+
+def rehearse(new: Cluster, progress: Progress) -> None:
+    if _network(new):
+        address = Endpoint(PRIMARY_NAME, INNER_PORT)
+        rehearsal.run(
+            new, address, lambda name: _compose(new, "run", "--detach", "--name", name, REPLICA_NAME), progress
+        )
+
+
+def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
+    """Replace the old cluster's endpoints. The new ones let their clients wait for the promotion."""
+    if not (name := _network(new)):
+        return
+    with progress.step(f"let {PRIMARY_NAME} on the network {name} lead to {new.project.spec.name}"):
+        if _is_host(new):  # else they need the ports of the old ones
+            _compose(new, "up", "--detach")
+        remove(old)
+        for each in {PrimaryEndpoint.name, ReplicaEndpoint.name} & old.project.spec.sidecars.keys():
+            old.runtime.stop(each)
+        if not _is_host(new):
+            _compose(new, "up", "--detach")
+
+
+def join(cluster: Cluster) -> None:
+    """Start them, or replace those that are outdated. An operator's machine has no application, and gets none."""
+    if _network(cluster) and (_is_host(cluster) or _file(cluster).exists()):
+        _compose(cluster, "up", "--detach", "--remove-orphans")
+
+
+def renew(cluster: Cluster) -> None:
+    """For `haop up`: start those that this machine has. Replacing them would disconnect their clients."""
+    if not _file(cluster).exists():
+        return
+    if not _network(cluster):
+        remove(cluster)
+    elif _containers(running.guests(cluster).local, f"{_FOLDER}={cluster.project.root}"):
+        _compose(cluster, "up", "--detach", "--no-recreate")
+
+
+def remove(cluster: Cluster) -> None:
+    """Remove them from this machine."""
+    if _file(cluster).exists():
+        from haop.docker import helpers
+
+        helpers.remove_labelled(running.guests(cluster).local, f"{_FOLDER}={cluster.project.root}")
+        _file(cluster).unlink()
+
+
+def reclaim(cluster: Cluster) -> None:
+    """For `haop up` on Compose: take the stack's names back, unless the other cluster takes the writes.
+
+    Raises:
+        Refused: the network's clients would reach two clusters.
+    """
+    spec = cluster.project.spec
+    if not spec.deployment.has_service_network or spec.guests:
+        return
+    from haop.docker import helpers
+
+    docker, label = cluster.runtime.containers(spec.nodes[0].name), f"{_NETWORK}={spec.name}"
+    for folder in {Path(labels[_FOLDER]) for labels in _containers(docker, label)}:
+        if (folder / CONFIG).exists() and not (moved.departure(other := load(folder)) or moved.arrival(other)):
+            hint = f"work there: haop -C {folder} status; or remove endpoint.network there, then: haop up"
+            raise Refused(f"{PRIMARY_NAME} on the network {spec.name} leads to the cluster in {folder}", hint=hint)
+        helpers.remove_labelled(docker, f"{_FOLDER}={folder}")
+
+
+def _containers(docker: "Containers", label: str) -> list[dict[str, str]]:
+    from haop.docker import helpers
+
+    with suppress(HaopError):  # the next step says that Docker does not answer
+        return [*helpers.labelled(docker, label).values()]
+    return []
+
+
+def _network(cluster: Cluster) -> str | None:
+    return cluster.project.spec.endpoint.network if cluster.project.spec.endpoint else None
+
+
+def _project(spec: ClusterSpec) -> str:
+    return f"{spec.name}-endpoint"
+
+
+def _file(cluster: Cluster) -> Path:
+    return cluster.project.state / "network.json"
+
+
+def _is_host(cluster: Cluster) -> bool:
+    from haop.runtimes.hosts import ssh
+
+    return any(map(ssh.is_this_machine, cluster.project.spec.hosts.machines))
+
+
+def _compose(cluster: Cluster, *arguments: str) -> None:
+    from haop.docker import helpers
+    from haop.docker.compose import Compose
+
+    endpoint = cluster.project.spec.endpoint
+    assert endpoint
+    helpers.ensure_network(running.guests(cluster).local, str(endpoint.network))
+    state_file.replace(_file(cluster), json.dumps(_document(cluster, endpoint), indent=1).replace("$", "$$"))
+    Compose(_file(cluster), cluster.project.root / ENV).run(*arguments, report=lambda _line: None)
+
+
+def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
+    from haop.docker.containers import ADOPTED
+    from haop.project.rendering import FILES_VOLUME
+
+    project, name = cluster.project, _project(cluster.project.spec)
+    nodes = [alias for alias in endpoint.aliases if alias != _POOLER]
+
+    def service(aliases: list[str], published: int, **variables: str) -> dict[str, Any]:
+        return {
+            "extends": {"file": str(project.stack / "endpoint" / "service.yaml"), "service": "endpoint"},
+            "networks": {"default": {"aliases": aliases}},
+            "labels": {_NETWORK: endpoint.network, _FOLDER: str(project.root)},
+            "environment": {"HAOP_ADOPTED": name, **variables},
+            "stop_grace_period": "5s",
+            # A host has these ports in its own endpoint.
+            "ports": [f"{endpoint.listen}:{published}:{INNER_PORT}"] if published and not _is_host(cluster) else [],
+        }
+
+    services = {
+        PRIMARY_NAME: service(nodes[:1], endpoint.port),
+        REPLICA_NAME: service(nodes[1:], endpoint.replica_port, **rehearsal.TO_STANDBY),
+        **({_POOLER: service([], 0, HAOP_PORT=str(_POOLER_PORT))} if _POOLER in endpoint.aliases else {}),
+    }
+    services[PRIMARY_NAME]["labels"][ADOPTED] = name  # the one that haop examines
+    return {
+        "name": name,
+        "services": services,
+        "networks": {"default": {"name": endpoint.network, "external": True}},
+        "volumes": {FILES_VOLUME: {"name": project.spec.guest_volume, "external": True}},
+    }

@@ -1,0 +1,68 @@
+"""A restore for a node on another host than the repository's: it is recovered there, and then sent to the node."""
+
+from collections.abc import Callable, Generator, Sequence
+from pathlib import PurePosixPath
+
+from haop.errors import CommandFailed, HaopError
+from haop.model.config.sections import layout
+from haop.model.config.spec import ClusterSpec
+from haop.model.service import Service
+from haop.runtimes.base import RESTORED
+from haop.runtimes.compose import scripts
+from haop.runtimes.hosts import ssh
+from haop.runtimes.hosts.stack import FILES, HostStack, packed
+
+_PASSWORD = "superuser_password"  # noqa: S105 - a file of the node; the recovery sets the present password
+# A second archive follows only a complete first one. If the script has left no copy, the node's is deleted, too.
+_SEND = 'cd "$0" && : >whole && if [ -d "$1" ]; then tar -c "$1"; fi && tar -c whole'
+_RECEIVE = 'cd "$0" && rm -rf "$1" whole && { tar -x --ignore-zeros && rm whole && sync -f . || ! rm -rf "$1"; }'
+
+
+def run(
+    spec: ClusterSpec,
+    stack: HostStack,
+    service: Service,
+    arguments: Sequence[str],
+    report: Callable[[str], None],
+    *,
+    to: tuple[HostStack, str],
+) -> Generator[bytes, None, None]:
+    """Implements `Runtime.run_isolated` for a service on `stack`, and the node `to` with its host."""
+    from haop.docker import compose, helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+    (target, node), paths, image = to, layout(spec.postgres), str(service.image)
+    data, (copy, secrets) = (
+        PurePosixPath(paths.data),
+        (f"haop-{use}-{spec.name}" for use in ("restore", "restore-files")),
+    )
+    files = {_PASSWORD: target.containers.files.read(node, FILES / _PASSWORD) or b""}
+    folders = {f"{spec.name}_{service.name}-files": "/etc/haop", secrets: "/run/secrets"}
+    place = (str(data.parent), f"{data.name}.{RESTORED}")
+    helpers.remove_volume(stack.containers, copy)  # of a haop that was killed
+    try:
+        helpers.write_volume(stack.containers, image, secrets, [packed(files, 0, 0o444)])
+        yield from scripts.run_isolated(
+            stack.containers, service, arguments, report, data=data, node=None, folders=folders,
+            writable={copy: paths.mount},
+        )  # fmt: skip
+        report(f"haop: send the copy to {node}")
+        found = target.containers.inspect(node)
+        assert found, "its files were just read"
+        shell = ("--user=postgres", "--entrypoint=sh")
+        sender = (f"--volume={copy}:{paths.mount}", *shell, image, "-c", f'mkdir -p "$0" && {_SEND}', *place)
+        receiver = (
+            f"--volumes-from={found['Id']}",
+            *shell,
+            found["Image"],
+            "-c",
+            f'mkdir -p "$0" && {_RECEIVE}',
+            *place,
+        )
+        try:
+            compose.pipe((ssh.engine(stack.host), sender), (ssh.engine(target.host), receiver))
+        except CommandFailed as error:
+            message = f"the copy could not be sent from {stack.host.name} to {node}: {error.message}"
+            raise HaopError(message, hint="check both disks, then repeat the command") from error
+    finally:
+        for volume in (copy, secrets):
+            helpers.remove_volume(stack.containers, volume)
