@@ -106,7 +106,7 @@ def test_containers_of_the_stack_keep_their_addresses(haop, folder):
 
     def serves(cluster):
         def is_standby(host):
-            target = f"host={host} user=shop dbname=shop sslmode=disable password={made.secrets.database_password}"
+            target = f"host={host} user=shop dbname=shop password={made.secrets.database_password}"
             image, query = f"postgres:{support.PATRONI_POSTGRES}", "SELECT pg_is_in_recovery()"
             return stacks.docker("run", "--rm", "--network", name, "--entrypoint=psql", image, "-XAtc", query, target)
 
