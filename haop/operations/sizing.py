@@ -5,6 +5,7 @@ import os
 import shutil
 from collections import Counter
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from haop.errors import HaopError, Refused
@@ -91,19 +92,27 @@ def _of_docker() -> Machine | None:
 
 
 def _of_hosts(spec: ClusterSpec) -> Machine | None:
-    """The host that has the least memory for each of its nodes: any node may become the primary."""
+    """The least memory and the least disk that a node has on its host: any node may become the primary."""
     from haop.docker import engine  # noqa: PLC0415 - see above
     from haop.runtimes.hosts import ssh  # noqa: PLC0415 - see above
 
     found = []
     for name, count in Counter(str(node.host) for node in spec.nodes).items():
+        host = spec.hosts.host(name)
         try:
-            address = ssh.engine(spec.hosts.host(name))
-            with closing(engine.connect(address)) as client, engine.translate_errors("ask Docker for its memory"):
-                found.append(Machine(int(client.info()["MemTotal"]), None, count))
+            with (
+                closing(engine.connect(ssh.engine(host))) as client,
+                engine.translate_errors("ask Docker for its memory"),
+            ):
+                info = client.info()
         except HaopError:
             return None
-    return min(found, key=lambda each: each.memory / (each.nodes or 1))
+        root = info["DockerRootDir"]
+        disk = ssh.free_disk(host, root) if host.docker.startswith("ssh:") else _free_disk(Path(root))
+        found.append(Machine(int(info["MemTotal"]), disk, count))
+    smallest = min(found, key=lambda each: each.memory / (each.nodes or 1))
+    shares = [each.free_disk // (each.nodes or 1) for each in found if each.free_disk is not None]
+    return replace(smallest, free_disk=min(shares) * (smallest.nodes or 1) if len(shares) == len(found) else None)
 
 
 def _memory() -> int:

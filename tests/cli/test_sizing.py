@@ -1,5 +1,6 @@
 """`haop init` sizes memory and WAL for the machine."""
 
+import shutil
 import tomllib
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +16,8 @@ from haop.operations import sizing
 from haop.operations.init import InitOptions, initialise, specification
 from haop.project import Project, load
 from haop.report import configuration
+from haop.runtimes.hosts import ssh
+from haop.system.programs import run
 
 pytestmark = pytest.mark.quick
 GB = 2**30
@@ -66,17 +69,37 @@ def test_bad_key_is_refused(project: Project, line: str, error: str) -> None:
         edited(project, "max_wal_size =", line)
 
 
-def test_hosts_are_asked_for_their_memory_and_a_silent_one_gives_no_sizing(project: Project, monkeypatch) -> None:
+def test_hosts_are_asked_for_memory_and_disk_and_a_silent_one_gives_no_sizing(project: Project, monkeypatch) -> None:
     hosts = tuple(f"h{n}=unix:///nonexistent/h{n}.sock,10.0.0.{n}" for n in (1, 2, 3))
     spec = specification(project.root, InitOptions(engine="patroni", postgres=17, hosts=hosts, nodes=4), "hosts")
     assert sizing.measure(spec, project.root) is None
 
     def connect(address):
-        gibibytes = {"h1": 12, "h2": 8, "h3": 16}[Path(address).stem]
-        return SimpleNamespace(info=lambda: {"MemTotal": gibibytes * 2**30}, close=lambda: None)
+        host = Path(address).stem
+        info = {"MemTotal": {"h1": 12, "h2": 8, "h3": 16}[host] * GB, "DockerRootDir": host}
+        return SimpleNamespace(info=lambda: info, close=lambda: None)
 
+    disks = {"h1": 100 * GB, "h2": 80 * GB, "h3": 32 * GB}
     monkeypatch.setattr("haop.docker.engine.connect", connect)
-    assert for_machine(sizing.measure(spec, project.root), 4) == {"shared_buffers": "1536MB"}, "h1 has two nodes"
+    monkeypatch.setattr(sizing, "_free_disk", lambda root: disks.get(root.name))
+    sized = {"shared_buffers": "1536MB", "max_wal_size": "2GB", "max_slot_wal_keep_size": "8GB"}
+    assert for_machine(sizing.measure(spec, project.root), 4) == sized, "h1 has two nodes, h3 the smallest disk"
+    del disks["h2"]
+    assert for_machine(sizing.measure(spec, project.root), 4) == {"shared_buffers": "1536MB"}
+
+
+def test_disk_of_a_host_is_asked_for_over_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def locally(argv, **options):
+        return run(("sh", "-c", argv[-1]), **options)
+
+    monkeypatch.setattr(ssh, "run", locally)
+    hosts = tuple(f"h{n}=ssh://ops@h{n},10.0.0.{n}" for n in (1, 2, 3))
+    host = specification(
+        folder, InitOptions(name="shop", engine="patroni", postgres=17, hosts=hosts), "hosts"
+    ).hosts.host("h1")
+    (root := folder / "docker's root").mkdir()
+    assert ssh.free_disk(host, str(root)) == pytest.approx(shutil.disk_usage(root).free, abs=GB)
+    assert ssh.free_disk(host, str(folder / "missing")) is None
 
 
 @pytest.mark.parametrize(

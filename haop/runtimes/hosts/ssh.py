@@ -8,6 +8,7 @@ import atexit
 import fcntl
 import hashlib
 import os
+import re
 import shlex
 import socket
 import stat
@@ -132,6 +133,18 @@ def ssh_port(host: HostSpec) -> int | None:
         return None
     settings = run(("ssh", "-G", *_target(host)), environment=_environment()).stdout
     return next(int(line.split()[1]) for line in settings.splitlines() if line.startswith("port "))
+
+
+def free_disk(host: HostSpec, folder: str) -> int | None:
+    """The free bytes of the file system that has this folder of the host; None if the user of ssh cannot see it."""
+    control, command = _base_path(host).with_suffix(".control"), shlex.join(("df", "-Pk", folder))
+    argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), command)
+    try:
+        output = run(argv, environment=_environment(), timeout=_SECONDS).stdout
+    except CommandFailed:
+        return None
+    found = re.search(r" (\d+) +\d+% ", output)  # the names of the device and the mount point may have spaces
+    return int(found[1]) * 1024 if found else None
 
 
 def _forward(host: HostSpec, base_path: Path, sockets: str) -> None:
