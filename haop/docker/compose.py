@@ -110,14 +110,14 @@ def pull(image: str, engine: str | None, report: Callable[[str], None]) -> None:
     watch(("docker", "pull", image), report, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
 
 
-def send(image: str, engine: str, report: Callable[[str], None]) -> None:
-    """Copy an image of the default engine to another one.
+def send(image: str, source: str | None, target: str | None, report: Callable[[str], None]) -> None:
+    """Copy an image from one engine to another; None is the default one.
 
     Raises:
         CommandFailed: with the last lines of its output.
     """
-    copy = 'docker save "$1" | DOCKER_CONTEXT= DOCKER_HOST="$2" docker load'
-    watch(("sh", "-c", copy, "sh", image, engine), report, environment=_environment())
+    copy = 'docker ${2:+--host "$2"} save "$1" | docker ${3:+--host "$3"} load'
+    watch(("sh", "-c", copy, "sh", image, source or "", target or ""), report, environment=_environment())
 
 
 def pipe(sender: tuple[str, Sequence[str]], receiver: tuple[str, Sequence[str]]) -> None:

@@ -47,8 +47,10 @@ class Containers:
         guests: Collection[str] = (),
         clock: Clock = SYSTEM_CLOCK,
         connect: Callable[[], docker.APIClient] = connect,
+        address: Callable[[], str | None] = lambda: None,
     ) -> None:
         self._connect = connect
+        self._address = address
         self.adopted = adopted  # service to an adopted volume, which does not have this cluster's label
         self._guests = guests  # services whose containers belong to another Compose project
         self.project = project
@@ -77,6 +79,11 @@ class Containers:
                 self._client = self._connect()
                 weakref.finalize(self, self._client.close)
             return self._client
+
+    @property
+    def address(self) -> str | None:
+        """The address of the engine, for the `docker` command; None: the default one."""
+        return self._address()
 
     def inspect(self, service: str) -> dict[str, Any] | None:
         """Docker's details of the container; None if it does not exist or is being removed."""

@@ -1,9 +1,13 @@
-"""Whether an image came from a registry, and references that have both its tag and its digest."""
+"""Whether an image came from a registry, its references, and how another machine gets it."""
+
+from collections.abc import Callable
+from contextlib import suppress
 
 import docker
 from docker.utils import parse_repository_tag
 
-from haop.docker.compose import pull
+from haop.docker.compose import pull, send
+from haop.docker.containers import Containers
 from haop.docker.engine import podman_version, translate_errors
 from haop.errors import CommandFailed
 
@@ -20,11 +24,12 @@ def tag_of(reference: str) -> str | None:
     return name if parse_repository_tag(name)[1] else None if has_digest else f"{name}:latest"
 
 
-def published_digest(client: docker.APIClient, name: str, image: str) -> str | None:
+def published_digest(client: docker.APIClient, name: str, image: str, engine: str | None = None) -> str | None:
     """The digest of an image in the repository of `name`; None if it did not come from there, or that is unknown.
 
     The containerd store and Podman also give a digest to an image that was built here. Then only the registry can
-    tell; a pull by digest transfers nothing, and cannot get a stranger's image of that name.
+    tell; a pull by digest transfers nothing, and cannot get a stranger's image of that name. `engine` is the address
+    of the client's engine, if that is not the default one.
     """
     repository = parse_repository_tag(name.partition("@")[0])[0]
     with translate_errors(f"inspect the image {name}"):
@@ -34,10 +39,27 @@ def published_digest(client: docker.APIClient, name: str, image: str) -> str | N
     own = (each.partition("@")[2] for each in known if _short(each.partition("@")[0]) == _short(repository))
     if (digest := next(own, None)) and not is_certain:
         try:
-            pull(f"{repository}@{digest}", None, lambda _: None)
+            pull(f"{repository}@{digest}", engine, lambda _: None)
         except CommandFailed:
             return None
     return digest
+
+
+def transfer(
+    name: str, published: str | None, source: Containers, target: Containers, report: Callable[[str], None]
+) -> None:
+    """Give `target` the image that has this name on `source`: it pulls the reference `published`, or else it is sent.
+
+    Raises:
+        CommandFailed: it could not be sent.
+    """
+    if published:
+        with suppress(CommandFailed):
+            pull(published, target.address, report)
+            if published != name:
+                target.tag(published, name)
+            return
+    send(name, source.address, target.address, report)
 
 
 def _short(repository: str) -> str:

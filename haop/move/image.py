@@ -1,15 +1,13 @@
 """The nodes' image in a move: it must be able to run Patroni, and the hosts must have it."""
 
-from collections.abc import Callable
 from contextlib import suppress
 
 from haop.cluster import Cluster
-from haop.docker import compose, engine, registry
-from haop.errors import CommandFailed, HostUnreachable, Refused
+from haop.docker import engine, registry
+from haop.errors import HostUnreachable, Refused
 from haop.model.config.hosts import VOTER
 from haop.model.config.spec import node_image
 from haop.runtimes.compose import preflight
-from haop.runtimes.hosts import ssh
 from haop.system.progress import Progress
 
 
@@ -54,13 +52,4 @@ def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
             if theirs == ours and not there.has_image(image):
                 with progress.step(f"give {host.name} the image {image}") as report:
                     is_published = "@" in image or registry.published_digest(here.client, image, image)
-                    if not (is_published and _has_pulled(image, ssh.engine(host), report)):
-                        compose.send(image, ssh.engine(host), report)
-
-
-def _has_pulled(image: str, address: str, report: Callable[[str], None]) -> bool:
-    try:
-        compose.pull(image, address, report)
-    except CommandFailed:
-        return False
-    return True
+                    registry.transfer(image, image if is_published else None, here, there, report)

@@ -21,6 +21,20 @@ class Image:
     remark: str | None = None  # why the registry was not asked
     failure: Refused | None = None  # of the pull
 
+    @property
+    def own_name(self) -> str:
+        """A name that only this image has. Hosts need one: BuildKit builds on no ID."""
+        return f"haop-base:{self.id.removeprefix('sha256:')[:12]}"
+
+
+@dataclass(frozen=True, slots=True)
+class Tag:
+    """A name that an image gets on one machine, once the operator has agreed."""
+
+    machine: "Containers"
+    image: str
+    name: str
+
 
 def newest(containers: "Containers", name: str, progress: Progress, *, may_pull: bool) -> Image:
     """Pull an image; a tag that was on this machine keeps its image.
@@ -34,7 +48,7 @@ def newest(containers: "Containers", name: str, progress: Progress, *, may_pull:
     if before and (not may_pull or "sha256:" in name):
         return Image(name, before)
     # A registry may have a stranger's image of that name.
-    if before and not published_digest(containers.client, name, before):
+    if before and not published_digest(containers.client, name, before, containers.address):
         return Image(name, before, remark=f"the image {name} came from no registry that answers, so it was not pulled")
     return _pulled(containers, name, progress)
 
@@ -52,8 +66,8 @@ def successor(containers: "Containers", pinned: str, progress: Progress) -> Imag
 
     def pin(image: str) -> None:
         """While it has the tag: with the containerd store an image without a name cannot be found by its digest."""
-        if digest := published_digest(containers.client, tag, image):
-            pull(f"{tag}@{digest}", None, lambda _: None)
+        if digest := published_digest(containers.client, tag, image, containers.address):
+            pull(f"{tag}@{digest}", containers.address, lambda _: None)
             digests.append(digest)
 
     try:
@@ -79,7 +93,7 @@ def _pulled(
     before = containers.image_id(name)
     try:
         with progress.step(f"pull {name}") as report:
-            pull(name, None, report)
+            pull(name, containers.address, report)
             then(name)
     except CommandFailed as error:
         reason, hint = error.message.partition(": ")[2], f"try it: docker pull {name}"

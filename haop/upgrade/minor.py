@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from haop.cluster import Cluster
+from haop.docker import lineage
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.model.config import limits
 from haop.model.config.spec import node_image
 from haop.model.server import version
 from haop.operations import render, restart, status, up
@@ -16,7 +16,7 @@ from haop.postgres.connection import connected
 from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.progress import Progress
-from haop.upgrade import collations, configuration, databases, images, jobs, record
+from haop.upgrade import collations, configuration, databases, hosts, images, jobs, record
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Collation, Offer
 from haop.upgrade.jobs import StepFailed
@@ -34,7 +34,7 @@ class Build:
     number: int
     description: str
     bindir: str
-    image: str | None  # its ID
+    image: str | None  # its ID; over hosts, that of the base image
 
     def __str__(self) -> str:
         return f"{version(self.number)} ({self.image[:19] if self.image else self.bindir})"
@@ -47,10 +47,12 @@ class Plan:
     new: Cluster
     primary: str
     image: images.Image | None
+    base: lineage.Lineage | None  # of that image, if the nodes run one that is built on it
+    tags: Sequence[images.Tag]
     build: Build
     outdated: Mapping[str, Build]  # the nodes to restart, with what they run
     changed: Sequence[tuple[Collation, str | None]]  # collations whose indexes must be rebuilt, with their new version
-    is_configured: bool  # whether haop.toml and the tag name the new programs
+    is_configured: bool  # whether haop.toml and the tags name the new programs
 
     @property
     def is_empty(self) -> bool:
@@ -108,34 +110,40 @@ class Plan:
         yield from self.warnings
 
 
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    """The new programs. `tried` runs them before the operator has agreed, `new` once the tags are set."""
+
+    new: Cluster
+    tried: Cluster
+    image: images.Image | None = None
+    base: lineage.Lineage | None = None
+    tags: Sequence[images.Tag] = ()
+
+
 def plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
-    """Get the programs, and compare them with those that run. The cluster and the image's tag do not change.
+    """Get the programs, and compare them with those that run. The cluster and the tags of its images do not change.
 
     Raises:
-        Refused: the nodes could not run these programs, or a node does not stream.
+        Refused: the nodes could not run these programs, a node does not stream, or a host does not answer.
         NoPrimary: the cluster is not healthy enough for a switchover.
     """
-    if cluster.project.spec.hosts:
-        raise Refused(limits.MINOR_UPGRADE.reason, hint=limits.MINOR_UPGRADE.instead)
+    with hosts.all_answering(cluster):
+        return _plan(cluster, after, progress)
+
+
+def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
     cluster.runtime.check(cluster.settings())
     new, primary = configuration.cluster_with(cluster.project, after), whole_primary(cluster)
-    pending, image = record.read_minor(cluster.project), None
+    pending = record.read_minor(cluster.project)
     with guard_hold.release(cluster.project, "upgrade"):
+        choice = _Choice(new, new)
         if new.deployment.in_containers:  # a repeat completes the upgrade, and does not begin the next one
-            name, containers = node_image(new.project.spec), cluster.runtime.containers(primary)
-            if "@" in name and name == node_image(cluster.project.spec) and pending is None:
-                image = images.successor(containers, name, progress)
-                after = replace(after, image=image.name)
-                new = configuration.cluster_with(cluster.project, after)
-            else:
-                image = images.newest(containers, name, progress, may_pull=pending is None)
-        is_tagged = not image or image.is_tagged
-        tried = new
-        if image and not is_tagged:
-            tried = configuration.cluster_with(cluster.project, replace(after, image=image.id))
+            choice = _choose_image(cluster, new, primary, progress, may_pull=pending is None)
+        new, image, base = choice.new, choice.image, choice.base
         names = databases.names(cluster)
         uses = {node.name: collations.uses(cluster, node.name, names) for node in cluster.project.spec.nodes}
-        offer = _examine(cluster, tried, primary, progress)
+        offer = _examine(cluster, choice.tried, primary, progress)
     there = {(each.provider, each.locale): found for each, found in offer.changed_collations}
 
     def new_version(use: Collation) -> str | None:
@@ -149,18 +157,23 @@ def plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
     }
     # Also if the catalog has the new version: a primary may have written in another order since.
     suspect = differing[primary] | (pending or set())
+    is_named = configuration.current(new.project.spec) == configuration.current(cluster.project.spec)
     found = Plan(
         new=new,
         primary=primary,
         image=image,
+        base=base,
+        tags=choice.tags,
         build=build,
-        outdated={name: runs for name in uses if (runs := _build(cluster, name)) != build or differing[name]},
+        outdated={
+            name: runs for name in uses if (runs := _build(cluster, name, build, base)) != build or differing[name]
+        },
         changed=[
             (use, new_version(use))
             for use in uses[primary]
             if use.recorded != new_version(use) or (use.database, use.oid) in suspect
         ],
-        is_configured=is_tagged and after == configuration.current(cluster.project.spec) and pending is None,
+        is_configured=is_named and not choice.tags and pending is None,
     )
     if found.is_empty and image and image.failure:
         raise image.failure
@@ -180,9 +193,9 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
     with audited(project, "upgrade") as outcome:
         outcome.detail = f"{', '.join(found.outdated) or 'no node'} to PostgreSQL {found.build}"
         record.write_minor(project, {(use.database, use.oid) for use, _ in found.changed})
+        for tag in found.tags:
+            tag.machine.tag(tag.image, tag.name)
         configuration.write(project, configuration.current(project.spec))
-        if found.image and not found.image.is_tagged:
-            new.runtime.containers(found.primary).tag(found.image.id, found.image.name)
         new.runtime.follow_tag()
         _roll(found, progress)
         with guard_hold.release(project, "upgrade"):
@@ -190,6 +203,28 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
         outcome.detail += f"; rebuilt {len(found.indexes)} indexes" if found.indexes else ""
         record.write_minor(project, None)
     return status.observe(new), [*found.warnings, *databases.update_extensions(new, agreed=False)]
+
+
+def _choose_image(old: Cluster, new: Cluster, primary: str, progress: Progress, *, may_pull: bool) -> _Choice:
+    def named(image: str) -> Cluster:
+        return configuration.cluster_with(old.project, replace(configuration.current(new.project.spec), image=image))
+
+    name, over_hosts = node_image(new.project.spec), bool(new.project.spec.hosts)
+    origin = hosts.source(old, primary, name) if over_hosts else old.runtime.containers(primary)
+    if "@" in name and name == node_image(old.project.spec) and may_pull:
+        image = images.successor(origin, name, progress)
+    else:
+        image = images.newest(origin, name, progress, may_pull=may_pull)
+    if over_hosts and image.id.removeprefix("sha256:").startswith(name.removeprefix("sha256:")):
+        image = replace(image, name=image.own_name)
+    new = new if image.name == name else named(image.name)
+    tags = [] if image.is_tagged else [images.Tag(origin, image.id, image.name)]
+    if not over_hosts:
+        return _Choice(new, named(image.id) if tags else new, image, tags=tags)
+    trial = named(image.own_name)
+    # A name with a digest means the same image on all hosts, and each pulls it for its build.
+    staged = () if "@" in image.name else hosts.stage(new, trial, image, origin, progress)
+    return _Choice(new, trial if staged else new, image, lineage.of(origin, image.id), [*tags, *staged])
 
 
 def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer:
@@ -214,11 +249,16 @@ def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer
     return offer
 
 
-def _build(cluster: Cluster, node: str) -> Build:
+def _build(cluster: Cluster, node: str, new: Build, base: lineage.Lineage | None) -> Build:
+    """What a node runs. `base` is the lineage of the image of `new`, whose ID may be another on the node's host."""
     container = cluster.runtime.containers(node).inspect(node) if cluster.deployment.in_containers else None
+    image = container["Image"] if container else None
+    if image and base:
+        there = cluster.runtime.containers(node)
+        image = new.image if lineage.is_built_on(there, image, base) else lineage.base_of(there, image) or image
     with connected(cluster.runtime.endpoint(node), cluster.accounts.admin) as link:
         number, description, bindir = link.execute(_BUILD).fetchall()[0]
-    return Build(number, description, bindir, container["Image"] if container else None)
+    return Build(number, description, bindir, image)
 
 
 def _roll(found: Plan, progress: Progress) -> None:
@@ -239,7 +279,7 @@ def _roll(found: Plan, progress: Progress) -> None:
 
 
 def _require_new_programs(found: Plan) -> None:
-    if behind := [name for name in found.outdated if _build(found.new, name) != found.build]:
+    if behind := [name for name in found.outdated if _build(found.new, name, found.build, found.base) != found.build]:
         raise HaopError(f"{', '.join(behind)} did not start with PostgreSQL {found.build}")
 
 

@@ -1,5 +1,6 @@
-"""A major upgrade of a Patroni cluster over three hosts."""
+"""A major upgrade of a Patroni cluster over three hosts, and how a host gets the image of a minor one."""
 
+import os
 import shutil
 from contextlib import contextmanager
 
@@ -7,8 +8,13 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.engines.patroni.services import ETCD_IMAGE
+from haop.errors import Refused
 from haop.project import load
+from haop.system.programs import run
 from haop.system.waiting import wait_until
+from haop.upgrade import configuration, images
+from haop.upgrade.hosts import source, stage
+from haop.upgrade.record import Programs
 from tests import support
 from tests.conftest import require_hosts, require_image
 from tests.hosts.lab import hosts
@@ -62,6 +68,34 @@ def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
         upgrade(cluster, "--finish")
         for node in cluster.project.spec.nodes:
             assert "postgres-" not in on_node(cluster, node.name, 'ls "$PGDATA/.."')
+
+
+@pytest.mark.matrix_only
+def test_image_of_this_machine_is_sent_under_its_own_name_and_a_silent_host_refuses(folder):
+    """The image is small, and the build on it is refused: test_minor.py has the whole upgrade."""
+    require_hosts()
+    name = f"haop-test-sent-{os.getpid()}:1"
+    (folder / "Dockerfile").write_text(f"FROM {ETCD_IMAGE}\nLABEL sent={os.getpid()}\n")
+    with hosts(1, [ETCD_IMAGE]) as (machine,):
+        cluster = support.make_project(folder / "shop", runtime="hosts", hosts=[machine.option], postgres=15)
+        there = cluster.runtime.containers("db1")
+        there.tag(ETCD_IMAGE, name)
+        old = there.image_id(name)
+        run(("docker", "build", "--tag", name, str(folder)))
+        origin = source(cluster, "db1", name)
+        found = images.newest(origin, name, support.Quiet(), may_pull=True)
+        try:
+            new, trial = (
+                configuration.cluster_with(cluster.project, Programs(15, each)) for each in (name, found.own_name)
+            )
+            with pytest.raises(Refused, match="has no PostgreSQL"):
+                stage(new, trial, found, origin, support.Quiet())
+            assert there.image_id(found.own_name) == found.id != old == there.image_id(name)
+        finally:
+            run(("docker", "rmi", "--force", found.id))
+
+        machine.power_off()
+        assert "an upgrade needs every host" in haop(cluster, "upgrade", "--yes", code=2).stderr
 
 
 def on_node(cluster, node, script):

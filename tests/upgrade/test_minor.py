@@ -7,13 +7,17 @@ import shutil
 import subprocess
 import sys
 import threading
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
+from haop.docker.lineage import Lineage
+from haop.system.files import shipped
 from haop.upgrade import configuration
 from haop.upgrade.record import Programs
 from tests import support
+from tests.backup.support import take_backup, with_repository
 from tests.conftest import require_bindir, require_image
 from tests.upgrade.support import assert_public_keys, current, haop, old_cluster, sql, upgrade, writing
 
@@ -78,20 +82,27 @@ def registry():
             yield server
         finally:
             server.shutdown()
-            docker("rmi", "--force", server.old, server.new)
+            for image in docker("images", "--quiet", "--filter", f"label=test={os.getpid()}").split():  # newest first
+                subprocess.run(("docker", "rmi", "--force", image), capture_output=True, check=False)
 
 
-@pytest.fixture
-def floating(registry):
+@contextmanager
+def with_words(image, runtime):
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime="compose", postgres=15)
-        configuration.write(made.project, Programs(15, image=registry.tag))
+        made = support.make_project(folder / "shop", runtime=runtime, postgres=15)
+        configuration.write(made.project, Programs(15, image=image))
         with support.running(current(made)) as cluster:
             # As an adopted database has it; haop's own locale has no version.
             sql(cluster, "DROP DATABASE shop WITH (FORCE)", "postgres")
             sql(cluster, "CREATE DATABASE shop OWNER shop TEMPLATE template0 LOCALE 'en_US.utf8'", "postgres")
             sql(cluster, _TABLES)
             yield cluster
+
+
+@pytest.fixture
+def floating(registry):
+    with with_words(registry.tag, "compose") as cluster:
+        yield cluster
 
 
 def on_each(cluster, statement):
@@ -168,6 +179,80 @@ def test_indexes_are_not_forgotten(registry, floating):
     assert images(cluster) == [registry.old] * 2
     assert_sorted(cluster)
     assert "upgrade-interrupted" not in findings(cluster)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("folder_name", ["patroni", "endpoint", "pgbouncer"])
+def test_own_steps_of_an_image_begin_where_its_lineage_expects(folder_name):
+    stage = (shipped("compose") / folder_name / "Dockerfile").read_text().rpartition("FROM $BASE")[2]
+    steps = tuple(line for line in stage.splitlines()[1:] if not line.startswith("#"))
+    base = Lineage(("a",), ("ADD", "USER 0", "RUN make"))
+    assert Lineage(("a", "b"), base.steps + steps).is_built_on(base)
+
+
+@pytest.mark.matrix_only
+@pytest.mark.timeout(1200)  # it builds Patroni's image twice
+def test_patroni_follows_a_moved_tag_and_returns(registry):
+    with with_words(registry.tag, "hosts") as cluster:
+        before, built = starts(cluster), cluster.engine.image
+        old = image_id(built)
+        assert "nothing is new" in haop(cluster, "upgrade").stdout
+
+        broken = f"FROM {registry.tag}\nRUN ln -sf /bin/false /usr/bin/apt-get\n"
+        docker("build", "-q", "-t", name := f"haop-test-minor-{os.getpid()}:broken", "-", stdin=broken)
+        assert "cannot get an image" in haop(cluster, "upgrade", "--image", name, "--yes", code=2).stderr
+
+        registry.image = registry.new
+        plan = upgrade(cluster, "--check")["plan"]
+        assert (plan["restart"], plan["image_id"]) == (["db1", "db2"], registry.new)
+        (change,) = (each for each in plan["collations"] if each["database"] == "shop")
+        assert (change["from"], change["to"], change["indexes"]) == ("2.36", "2.99", _AFFECTED)
+        assert registry.old[:19] in haop(cluster, "upgrade", code=2).stderr  # nobody agrees
+        haop(cluster, "up", "--yes")
+        assert (image_id(registry.tag), image_id(built), starts(cluster)) == (registry.old, old, before)
+
+        with writing(cluster) as ledger:
+            standby = "db2" if support.primary_of(cluster) == "db1" else "db1"
+            haop(cluster, "upgrade", "--yes", code=1, interrupt=("fail", f"restart {standby}"))
+            assert "upgrade-interrupted" in findings(cluster)
+            assert upgrade(cluster)["plan"]["restart"] == [*{"db1", "db2"} - {standby}]
+            ledger.await_write()
+        ledger.assert_whole(cluster)
+        assert images(current(cluster)) == [image_id(built)] * 2 != [old] * 2
+        assert image_id(registry.tag) == registry.new
+        assert sql(cluster, "SELECT min(word) FROM public.words") == [("B1",)]
+        assert_sorted(cluster)
+        assert upgrade(cluster)["plan"] is None
+
+        assert upgrade(cluster, "--image", registry.old[:19])["plan"]["restart"] == ["db1", "db2"]
+        assert image_id(current(cluster).project.spec.compose.image) == registry.old
+        assert sql(cluster, "SELECT min(word) FROM public.words") == [("a1",)]
+        assert_sorted(cluster)
+        assert upgrade(cluster)["plan"] is None
+        assert not {"upgrade-interrupted", "images-differ"} & findings(cluster)
+
+
+@pytest.mark.matrix_only
+def test_patroni_with_sidecars_takes_an_image_that_is_built_again(registry, folder):
+    def variables(service):
+        return current(cluster).runtime.containers(service).inspect(service)["Config"]["Env"]
+
+    name = f"haop-test-minor-{os.getpid()}:own"
+    made = support.make_project(folder / "shop", runtime="hosts", postgres=15, endpoint=True)
+    configuration.write(made.project, Programs(15, image=require_image(15)))
+    with support.running(with_repository(made, folder / "backups", "times = []\naccept_same_disk = true")) as cluster:
+        sql(cluster, _TABLES)
+        take_backup(cluster)
+        for build in (1, 2):
+            docker("build", "-q", "-t", name, "-", stdin=f"FROM {registry.tag}\nENV BUILD={build}\n")
+            done = upgrade(cluster, *(("--image", name) if build == 1 else ()))
+            assert (done["plan"]["restart"], done["plan"]["collations"]) == (["db1", "db2"], [])
+            assert upgrade(cluster)["plan"] is None
+            for service in ("db1", "db2"):
+                assert f"BUILD={build}" in variables(service), service
+        assert sql(cluster, "SELECT count(*) FROM public.words") == [(2000,)]
+        haop(cluster, "up", "--yes")  # as on one machine, the services that serve clients wait for it
+        assert all("BUILD=2" in variables(service) for service in cluster.project.spec.sidecars)
 
 
 def test_other_programs_on_processes():

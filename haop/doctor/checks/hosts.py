@@ -166,8 +166,7 @@ def packages_differ(facts: Facts) -> Results:
             yield warning(
                 f"the images of {first} and {node} differ: {', '.join(versions)}{more}",
                 node=node,
-                hint="rebuild the image on all hosts: name another minor release in haop.toml, [compose] image; "
-                "haop up --yes",
+                hint="give all hosts the same image: haop upgrade; if nothing is new: haop upgrade --image IMAGE",
             )
 
 

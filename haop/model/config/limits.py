@@ -24,12 +24,6 @@ ZERO_LOSS = Limit("`backup.zero_loss`", "Patroni decides what a commit waits for
 SEED = Limit(
     "`haop rebuild NODE --from-backup`", "Patroni copies a running node, not a backup", "leave out --from-backup"
 )
-MINOR_UPGRADE = Limit(
-    "`haop upgrade` within a major version",
-    "over several hosts, haop upgrade cannot change the minor version or compare collations",
-    "in haop.toml, set [compose] image to the new minor version on the same Debian release; then: haop up --yes; "
-    "haop doctor",
-)
 APPLICATION = Limit(
     "`[redis]`, `[web]`",
     "these services would be lost with their host",
@@ -40,4 +34,4 @@ IMAGE = Limit(
     "Patroni needs apt-get and Python 3.11",
     "haop upgrade --by-dump --image IMAGE, before the move",
 )
-OVER_HOSTS = (GUARD, SALVAGE, ZERO_LOSS, SEED, MINOR_UPGRADE, APPLICATION, IMAGE)
+OVER_HOSTS = (GUARD, SALVAGE, ZERO_LOSS, SEED, APPLICATION, IMAGE)

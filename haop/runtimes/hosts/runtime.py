@@ -104,6 +104,10 @@ class HostsRuntime(Runtime):
         self.check_image()
         on_each(self._stacks, lambda each: preflight.check_settings(each.containers, node_image(self._spec), settings))
 
+    def follow_tag(self) -> None:
+        for stack in self._stacks.values():
+            stack.follows_tag = True
+
     def build(self, services: Mapping[str, Service], step: Step) -> None:
         """Build the missing images of these services on the reachable hosts. `stack/` does not change.
 

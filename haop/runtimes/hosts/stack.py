@@ -8,7 +8,7 @@ import tarfile
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
@@ -46,6 +46,7 @@ class HostStack:
         self._identity = identity
         self._hosts = project.spec.hosts
         self.host = host
+        self.follows_tag = False  # only for `haop upgrade`, which has compared the collations
         self._unreachable: HostUnreachable | None = None
         self._unreachable_at = 0.0
 
@@ -55,7 +56,11 @@ class HostStack:
 
         spec = self._project.spec
         return Containers(
-            spec.name, self._identity, guests=[spec.guest.name] if spec.guest else (), connect=self._connect
+            spec.name,
+            self._identity,
+            guests=[spec.guest.name] if spec.guest else (),
+            connect=self._connect,
+            address=partial(ssh.engine, self.host),
         )
 
     @property
@@ -149,7 +154,11 @@ class HostStack:
         self.check_etcd()
         existing = {name: found for name in services if (found := self.containers.inspect(name))}
         hashes = self.compose.hashes() if existing else {}
-        outdated = [name for name, found in existing.items() if hash_of(found) != hashes.get(name)]
+        outdated = [
+            name
+            for name, found in existing.items()
+            if hash_of(found) != hashes.get(name) or self._has_moved(services[name], found)
+        ]
         running = [name for name in outdated if existing[name]["State"]["Running"]]
         if due := [name for name in services if name not in existing or (name in outdated and name not in running)]:
             self.compose.build([services[name] for name in due], self.containers.has_image, report)
@@ -159,6 +168,12 @@ class HostStack:
             self.check_etcd()  # after `haop down` its volume can be read only now
         self.remember_etcd()
         return running
+
+    def _has_moved(self, service: Service, container: Mapping[str, Any]) -> bool:
+        """Whether the tag names other programs by now. Not for the sidecars that only build on the nodes' image."""
+        base = node_image(self._project.spec)
+        follows = self.follows_tag and (service.kind is Kind.NODE or service.image == base)
+        return follows and container["Image"] != self.containers.image_id(container["Config"]["Image"])
 
     def admitted(self, node: str) -> admission.Admitted:
         """The addresses that a node allows in addition to those of `haop.toml`. The node must have a container."""
