@@ -108,7 +108,8 @@ def test_containers_of_the_stack_keep_their_addresses(haop, folder):
         def is_standby(host):
             target = f"host={host} user=shop dbname=shop password={made.secrets.database_password}"
             image, query = f"postgres:{support.PATRONI_POSTGRES}", "SELECT pg_is_in_recovery()"
-            return stacks.docker("run", "--rm", "--network", name, "--entrypoint=psql", image, "-XAtc", query, target)
+            psql = ("--network", name, "--entrypoint=psql", image, "-XAtc", query, target)
+            return stacks.docker("run", "--rm", *psql).strip()
 
         wait_until(lambda: [*map(is_standby, ("db", "db-replica"))] == ["f", "t"], deadline=30, waiting_for="db")
         assert haop("-C", str(cluster.project.root), "status").code == 0

@@ -194,7 +194,7 @@ def test_move_back_returns_the_service_with_every_write(site):
         Shell(site.hosts[int(primary[2:]) - 3], "/").run("docker", "kill", f"{NEW}-{primary}-1")
     first.haop("up", "--yes")
     report = json.loads(first.haop("drill", "run", "endpoint-killed", "--yes", "--json"))
-    assert (report["route"], report["lost"]) == ("endpoint", [])
+    assert (report["settings"]["route"], report["lost"]) == ("endpoint", [])
     first.run("docker", "compose", "stop", "db")
     wait_until(lambda: "db is stopped on h1" in str(site.receiver.messages), deadline=180, waiting_for="the alert")
     first.run("docker", "compose", "up", "--detach", "db")
