@@ -16,6 +16,7 @@ from haop.model.config.sidecar import Sidecar
 
 # Sidecars start, and hooks run, in this order.
 FEATURES = [
+    "haop.follow",
     "haop.unreplicated",
     "haop.guard",
     "haop.drills",

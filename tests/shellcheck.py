@@ -11,6 +11,7 @@ from pathlib import Path
 from haop.backup.config import Archive, Offsite
 from haop.cluster import Cluster
 from haop.endpoint.config import SIDECARS as ENDPOINTS
+from haop.follow.config import Link
 from haop.guard.config import GuardService
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
@@ -30,6 +31,7 @@ SIDECARS = (
     Redis(),
     Monitoring(),
     GuardService(),
+    Link(),
 )
 
 
@@ -53,7 +55,10 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 sidecars={each.name: each for each in SIDECARS if runtime in each.runtimes}
                 | {kind.name: kind.of(ProxySpec()) for kind in ENDPOINTS},
             )
-            upgrade = {name: rendering.script(name, spec) for name in ("upgrade.sh", "adoption/adopt.sh")}
+            upgrade = {
+                name: rendering.script(name, spec)
+                for name in ("upgrade.sh", "adoption/adopt.sh", "copy.sh", "diverged.sh")
+            }
             upgrade |= {"endpoint/client.sh": rendering.script("endpoint/client.sh", spec)}
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack() | upgrade
     project = initialise(folder / "spread", InitOptions(runtime="hosts", engine="patroni")).project

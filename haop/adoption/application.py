@@ -30,11 +30,14 @@ def configuration(project: ComposeProject, *services: str) -> dict[str, Any]:
 def service(project: ComposeProject, name: str) -> dict[str, Any]:
     """The configuration of a service; its mounts have Docker's names of the volumes."""
     merged = configuration(project, name)
-    found: dict[str, Any] = merged["services"][name]
-    for mount in found.get("volumes", ()):
-        if volume := merged.get("volumes", {}).get(mount.get("source")):
-            mount["source"] = volume["name"]
-    return found
+    return {**merged["services"][name], "volumes": mounts(merged, name)}
+
+
+def mounts(merged: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
+    """Those of a service in a `configuration`, with Docker's names of the volumes."""
+    names = {key: volume["name"] for key, volume in merged.get("volumes", {}).items()}
+    own = merged["services"][name].get("volumes", ())
+    return [{**mount, "source": names[mount["source"]]} if mount.get("source") in names else mount for mount in own]
 
 
 def default_name(project: ComposeProject) -> str:

@@ -105,6 +105,16 @@ def write(override: Override, volume: str) -> None:
     """
     if is_written(override):
         return
+    append(override)
+    try:
+        _verify(override, volume)
+    except BaseException:
+        remove(override)
+        raise
+
+
+def append(override: Override) -> None:
+    """Add the lines to their file. Raises `HaopError` if that was to be new, and is not."""
     file = Path(override.file).resolve()
     text = file.read_bytes() if file.exists() else b""
     if not override.copy and text.strip():
@@ -112,11 +122,6 @@ def write(override: Override, volume: str) -> None:
     if override.copy:
         state_file.replace(Path(override.copy), text, mode=0o600)
     _replace(file, text + (b"\n" if text and not text.endswith(b"\n") else b"") + override.text.encode())
-    try:
-        _verify(override, volume)
-    except BaseException:
-        remove(override)
-        raise
 
 
 def named_folder(override: Override) -> Path | None:
@@ -188,11 +193,17 @@ def for_present_service(override: Override, volume: str) -> Override:
 
 def service_without_lines(override: Override, private: Path) -> Mapping[str, Any]:
     """The service as the user's own files declare it."""
+    merged = configuration_without_lines(override, private, override.service)
+    return {**merged["services"][override.service], "volumes": application.mounts(merged, override.service)}
+
+
+def configuration_without_lines(override: Override, private: Path, *services: str) -> dict[str, Any]:
+    """The merged configuration of the user's own files; `private` is a folder for a file with its secrets."""
     file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
     text = _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
     files = [str(own) if each == override.file else each for each in override.project.files]
     with application.temporary(own, text.decode() if text.strip() else "services: {}"):
-        return application.service(replace(override.project, files=files), override.service)
+        return application.configuration(replace(override.project, files=files), *services)
 
 
 def network(override: Override) -> str:

@@ -1,5 +1,6 @@
 """The facts and the plan of an adoption, and `.haop/adopt.json`, from which an interrupted one resumes."""
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -13,7 +14,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.operations.init import Protection
 from haop.project import STATE
-from haop.project.record_file import RecordFile
+from haop.project.record_file import RecordFile, converted
 
 _NAME = "adopt.json"
 _WITHOUT_IT = "delete it, and write it again from the cluster: haop join"
@@ -338,6 +339,11 @@ class Record:
     def read(cls, folder: Path) -> Self | None:
         """The record of a project; None if the project was not adopted. Raises the errors of `RecordFile.read`."""
         return RecordFile(path(folder), cls, _WITHOUT_IT).read()
+
+    @classmethod
+    def parse(cls, text: str | None) -> Self | None:
+        """The record of a project on another machine."""
+        return converted(json.loads(text), cls) if text else None
 
     def save(self, folder: Path, **steps: bool) -> Self:
         """Write the record with these steps set, and return it."""

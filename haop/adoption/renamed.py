@@ -3,22 +3,21 @@
 import json
 import os
 import re
-import stat
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from haop.adoption import application, override
-from haop.adoption.record import Override, Record
+from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.project import CONFIG, STATE, config_file
-from haop.system import state_file
 from haop.system.progress import Progress
 
 
 def has_moved(lines: Override, root: Path) -> bool:
     """Whether the application's folder has another path; not if this is a copy of it."""
-    here = replace(lines, file=_moved(lines.file, lines.project.folder, str(root.parent)))
+    here = replace(lines, file=moved(lines.file, lines.project.folder, str(root.parent)))
     return not Path(lines.project.folder, root.name, CONFIG).exists() and here != lines and override.is_written(here)
 
 
@@ -41,27 +40,39 @@ def follow(cluster: Cluster, state: Record, progress: Progress) -> bool:
         project = replace(
             lines.project,
             folder=new,
-            files=[_moved(file, old, new) for file in lines.project.files],
-            env_files=[_moved(file, old, new) for file in lines.project.env_files],
+            files=[moved(file, old, new) for file in lines.project.files],
+            env_files=[moved(file, old, new) for file in lines.project.env_files],
         )
-        if project.name == re.sub(r"[^a-z0-9_-]", "", Path(old).name.lower()).lstrip("_-"):
+        if has_default_name(lines.project):
             try:
                 project = replace(project, name=application.default_name(project))
             except HaopError as error:
                 hint = "set the variables that `docker compose config` needs in this shell"
                 raise Refused(f"Compose cannot read the files in {new}: {error.message}", hint=hint) from error
         _remove_containers_with_mounts_in(cluster, old)
-        text = config_file.read(cluster.project).replace(_opening(old), _opening(new))
-        for network in cluster.project.spec.compose.networks:
-            successor = re.sub(f"^{lines.project.name}_", f"{project.name}_", network)
-            text = text.replace(f'"{network}"', f'"{successor}"')
-        path = (root / CONFIG).resolve()
-        state_file.replace(path, text.encode(), mode=stat.S_IMODE(path.stat().st_mode))
-        moved = replace(lines, project=project, file=_moved(lines.file, old, new), copy=_copy(lines, root))
-        taken = replace(state.taken, volume=_moved(state.taken.volume, old, new))
+        networks = cluster.project.spec.compose.networks
+        config_file.write(
+            cluster.project, relocated(config_file.read(cluster.project), lines.project, project, networks)
+        )
+        here = replace(lines, project=project, file=moved(lines.file, old, new), copy=_copy(lines, root))
+        taken = replace(state.taken, volume=moved(state.taken.volume, old, new))
         is_marked = state.is_marked and project.name == lines.project.name  # else it has another volume
-        replace(state, override=override.rewrite(moved, root), taken=taken, is_marked=is_marked).save(root)
+        replace(state, override=override.rewrite(here, root), taken=taken, is_marked=is_marked).save(root)
     return True
+
+
+def has_default_name(project: ComposeProject) -> bool:
+    """Whether Compose has named the project after its folder."""
+    return project.name == re.sub(r"[^a-z0-9_-]", "", Path(project.folder).name.lower()).lstrip("_-")
+
+
+def relocated(text: str, old: ComposeProject, new: ComposeProject, networks: Sequence[str]) -> str:
+    """A `haop.toml` with the paths and the networks that the application's project has in another folder."""
+    text = text.replace(_opening(old.folder), _opening(new.folder))
+    for network in networks:
+        successor = re.sub(f"^{old.name}_", f"{new.name}_", network)
+        text = text.replace(f'"{network}"', f'"{successor}"')
+    return text
 
 
 def _follow_own_folder(root: Path, state: Record) -> None:
@@ -94,5 +105,5 @@ def _is_in(path: str, folder: str) -> bool:
     return Path(path).is_relative_to(folder)
 
 
-def _moved(path: str, old: str, new: str) -> str:
+def moved(path: str, old: str, new: str) -> str:
     return str(Path(new, os.path.relpath(path, old))) if _is_in(path, old) else path

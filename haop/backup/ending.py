@@ -1,8 +1,10 @@
 """The backups' part of the last steps after the data were replaced. Each function is safe to repeat."""
 
+from contextlib import suppress
+
 from haop.backup import commands, folder
 from haop.backup.config import Archive, Offsite, archives
-from haop.backup.service import BackupService, concise_errors
+from haop.backup.service import BackupService, concise_errors, started
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
@@ -44,6 +46,13 @@ def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bo
         for name, service in services.items():
             if runtime.state(name).state is not State.RUNNING:
                 runtime.start(service)
+
+
+def begin_offsite_line(cluster: Cluster) -> None:
+    """Upload to a new line of the store, so that a restore takes that of the cluster's predecessor as ended."""
+    # Without the mark `haop status` reports a second writer, and a restore asks for the line.
+    with suppress(HaopError), started(cluster, Archive.name):
+        BackupService.of(cluster).run("restored")
 
 
 def await_archive(cluster: Cluster) -> None:

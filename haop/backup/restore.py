@@ -19,7 +19,7 @@ from haop.model.service import State
 from haop.operations import declared, status, up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.project import guard_hold, replacement
+from haop.project import guard_hold, relation, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -34,13 +34,14 @@ class Plan:
 
     recovery: Recovery
     node: str  # the primary with the restored data
+    follower: str | None = None  # on another machine
 
     def __str__(self) -> str:
         choice = self.recovery.choice
         return (
             f"restore {choice.summary}, from backup {choice.backup.id}, on {self.node}, and clone the other "
             "nodes again; what was written since then is no longer in the database"
-        )
+        ) + (f"; the follower {self.follower} keeps its newer data until haop rebuild there" if self.follower else "")
 
 
 def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Plan:
@@ -62,7 +63,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
     recovery = Recovery.of_running(cluster, target, progress, accept_loss=accept_loss)
-    return Plan(recovery, restore_node(recovery.service, primary.name))
+    return Plan(recovery, restore_node(recovery.service, primary.name), relation.follower_of(cluster.project.records))
 
 
 def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:

@@ -43,6 +43,7 @@ _MODULES = {
     "check doctor": "commands.diagnostics",
     "metrics": "commands.monitoring",
     "switchover failover rejoin rebuild acknowledge": "commands.roles",
+    "follow promote": "commands.follow",
     "move": "commands.move",
     "logs events": "commands.logs",
     "psql dsn": "commands.connect",

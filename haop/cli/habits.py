@@ -37,7 +37,6 @@ _HINTS = {
         "port": "the address for applications: haop dsn; that of each node: haop status",
         "scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
         "reload": "to apply haop.toml and .env: haop up",
-        "promote": "while the primary works: haop switchover NODE; after it has failed: haop failover NODE",
         "compose docker": "omit that word: haop up, haop status, haop logs, haop down",
         "-f --file -p --project-name --project-directory --env-file --profile": _FOLDER,
         "--ansi --no-ansi --no-color": _COLOUR,

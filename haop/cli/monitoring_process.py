@@ -35,7 +35,8 @@ def main(folder: Path) -> None:
             return time.monotonic() - pages.notifier_seen_at < _NOTIFIER_SECONDS
         return not spec.notify or any(notifier.can_alert() for notifier in notifiers)
 
-    start_supervised(partial(delivery.send_heartbeats, cluster.secrets.values.get(HEARTBEAT), can_alert))
+    heartbeat = None if spec.follows else cluster.secrets.values.get(HEARTBEAT)  # it would hide the source's silence
+    start_supervised(partial(delivery.send_heartbeats, heartbeat, can_alert))
     if spec.guard.metrics:
         start_supervised(partial(server.serve_port, spec.guard.metrics, pages.page))
     if service_name(spec):

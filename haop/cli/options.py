@@ -25,6 +25,10 @@ _WORK_FROM_APPLIED = {
     "guard status", "guard pause", "guard resume", "guard stop", "backup list", "salvage list", "drill list",
     "drill history", "drill show",
 }  # fmt: skip
+_ON_A_FOLLOWER = {
+    "up", "down", "status", "render", "rebuild", "follow", "promote", "logs", "events", "psql", "dsn", "doctor",
+    "report", "metrics", "notify", "guard", "salvage", "drill follower",
+}  # fmt: skip
 PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}
 
@@ -72,6 +76,9 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     command = changing or str(ctx.info_name)
     ctx.meta[PROJECT] = project
     unfinished.require_allowed(project, command, changing=bool(changing))
+    if project.spec.follows and not {_command(ctx), _command(ctx).partition(" ")[0]} & _ON_A_FOLLOWER:
+        hint = "run it on the machine that takes the writes; to take them here: haop promote"
+        raise Refused(f"this cluster follows another machine, so haop {_command(ctx)} does not work here", hint=hint)
     if project.is_home_foreign:
         raise Refused(
             f"the cluster's records in {project.home} belong to another user", hint="take them over: haop join"

@@ -1,5 +1,6 @@
 """The hooks through which commands call features without naming them; `haop/features.py` lists the features."""
 
+import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from pathlib import Path
@@ -22,6 +23,7 @@ class Feature:
 
     # On replaced data `haop up` starts the cluster without these sidecars, and without this feature's `after_up`.
     late_sidecars: ClassVar[frozenset[str]] = frozenset()
+    on_follower: ClassVar[bool] = False  # whether `haop up` and `haop status` call its hooks on a follower, too
 
     @property
     def name(self) -> str:
@@ -63,6 +65,9 @@ class Feature:
 
     def follow_passwords(self, cluster: Cluster) -> None:
         """Called by the guard every few seconds, while an application has other passwords than `.env`."""
+
+    def supervise(self, cluster: Cluster, until: threading.Event) -> None:
+        """With `[follow]`: a thread of the guard, until the event is set. To set it restarts the guard."""
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         """Findings that only `haop up` prints; they do not change its exit code."""
@@ -117,8 +122,8 @@ class Feature:
         return False
 
 
-def features() -> list[Feature]:
-    return [module.FEATURE for module in modules("feature")]
+def features(*, of_follower: bool = False) -> list[Feature]:
+    return [module.FEATURE for module in modules("feature") if module.FEATURE.on_follower or not of_follower]
 
 
 def prepare_switchover(cluster: Cluster, new: str | None, progress: Progress, *, force: bool = False) -> None:

@@ -1,11 +1,11 @@
 """Examines what protects the cluster: whether the guard would start, backups restore, and messages be sent."""
 
-from datetime import datetime
+from datetime import UTC, datetime
 
 from haop.backup import commands as backups
 from haop.backup.repository import Health
 from haop.cluster import Cluster
-from haop.doctor.facts import ALERT, ProtectionFacts
+from haop.doctor.facts import ALERT, FOLLOWER, ProtectionFacts
 from haop.drills import history
 from haop.drills.measure import Result
 from haop.drills.report import Promoter
@@ -16,15 +16,27 @@ from haop.model.finding import Gap
 from haop.monitoring import stored
 from haop.monitoring.config import service_name
 from haop.monitoring.feature import obstacle
-from haop.project import Project
+from haop.project import Project, relation
+from haop.project.relation import Relation
 
 
 def examine(project: Project, cluster: Cluster | Gap) -> ProtectionFacts:
     if isinstance(cluster, Gap):
         return ProtectionFacts()
+    own = relation.read(project.records) if relation.stage_of(project.records) else None
     return ProtectionFacts(
-        boot=_boot(project), backups=_backups(cluster), notifier=_notifier(cluster), proofs=_proofs(project)
+        boot=_boot(project),
+        backups=_backups(cluster),
+        notifier=_notifier(cluster),
+        relation=own,
+        proofs=_proofs(project) | _proof_of_follower(project, own),
     )
+
+
+def _proof_of_follower(project: Project, own: Relation | None) -> dict[str, datetime]:
+    theirs = (contact := relation.contact(project.records)) and contact.theirs
+    follower = own if project.spec.follows else theirs
+    return {FOLLOWER: datetime.fromtimestamp(follower.proved_at, UTC)} if follower and follower.proved_at else {}
 
 
 def _boot(project: Project) -> tuple[str, str] | None:

@@ -1,18 +1,23 @@
 """The five questions with which `haop doctor` begins. An answer is yes only if what protects was seen to work. Pure."""
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TypeAlias
 
 from haop.backup.config import Archive, Offsite, archives
-from haop.doctor.facts import ALERT, Facts
+from haop.doctor.facts import ALERT, FOLLOWER, Facts
+from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import NOT_EXAMINED, Gap, Severity
 
 Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
 
 _GUARD = ("guard-absent", "guard-stalled", "guard-no-runtime", "guard-paused")
+_FOLLOWER = (
+    "superseded", "source-silent", "source-no-primary", "follower-silent", "follower-broken", "follower-lagging",
+    NOT_EXAMINED,
+)  # fmt: skip
 _KILLS = ("kill", "crash", "guard-killed", "host-down")
 
 
@@ -48,7 +53,17 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         return Answer(key=key, question=question, is_protected=True, why=how, next_step=step, proved_at=at)
 
     lost = "survives a lost machine"
-    if _is_spread(facts):
+    message = answer("message", "sends a message", _messages(facts), (ALERT,), "haop drill alert standby-not-streaming")
+    if (own := facts.protection.relation) and not own.is_ended:
+        reboot = ("power-cut",), "haop drill run power-cut"
+        where = "" if facts.spec.follows else f"on {own.peer}: "
+        how = f"all but its last commits, after haop promote on {'this machine' if facts.spec.follows else own.peer}"
+        machine = answer("lost_machine", lost, _follower(facts), (FOLLOWER,), "", how=how)
+        if machine.is_protected and not machine.proved_at:
+            machine = replace(machine, next_step=f"{where}haop drill follower")
+        if facts.spec.follows:  # the other machine answers the other questions
+            return machine, replace(message, next_step="haop notify test") if message.is_protected else message
+    elif _is_spread(facts):
         reboot = ("host-down",), "haop drill run host-down"
         machine = answer("lost_machine", lost, _other_host(facts), *reboot)
     else:
@@ -60,7 +75,7 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         answer("reboot", "survives a reboot", _boot(facts), *reboot),
         answer("dropped_table", "survives a dropped table", _backups(facts), ("restore",), "haop drill restore"),
         machine,
-        answer("message", "sends a message", _messages(facts), (ALERT,), "haop drill alert standby-not-streaming"),
+        message,
     )
 
 
@@ -136,6 +151,11 @@ def _offsite(facts: Facts) -> Iterator[Obstacle]:
         health.offsite_error or not health.offsite_synced_at
     ):
         yield health.offsite_error or "the first offsite copy is not complete", "haop logs --node offsite"
+
+
+def _follower(facts: Facts) -> Iterator[Obstacle]:
+    yield from _of_findings(facts, *_FOLLOWER)
+    yield from _problems_of(facts, LINK)
 
 
 def _is_spread(facts: Facts) -> bool:

@@ -46,6 +46,7 @@ class PrimaryEndpoint(Sidecar):
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local")
     logs_as_node: ClassVar[bool] = True
     fits_version: ClassVar[bool] = True
+    runs_on_follower: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("endpoint/endpoint.sh", "endpoint/follow.lua")
     leads_to: ClassVar[str] = "primary"
     alias: ClassVar[str] = PRIMARY_NAME

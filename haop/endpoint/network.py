@@ -18,7 +18,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
-from haop.project import CONFIG, ENV, load, moved
+from haop.project import CONFIG, ENV, Project, load, moved
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
 _NETWORK, _FOLDER = "io.haop.network", "io.haop.folder"
+_PROJECT = "com.docker.compose.project"
 _POOLER, _POOLER_PORT = "pooler", 6432
 
 
@@ -37,9 +38,12 @@ def container(spec: ClusterSpec) -> str:
 def rehearse(new: Cluster, progress: Progress) -> None:
     if _network(new):
         address = Endpoint(PRIMARY_NAME, INNER_PORT)
-        rehearsal.run(
-            new, address, lambda name: _compose(new, "run", "--detach", "--name", name, REPLICA_NAME), progress
-        )
+        try:
+            rehearsal.run(
+                new, address, lambda name: _compose(new, "run", "--detach", "--name", name, REPLICA_NAME), progress
+            )
+        finally:
+            _file(new).unlink(missing_ok=True)  # it says that this machine has the containers
 
 
 def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
@@ -58,17 +62,18 @@ def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
 
 def join(cluster: Cluster) -> None:
     """Start them, or replace those that are outdated. An operator's machine has no application, and gets none."""
-    if _network(cluster) and (_is_host(cluster) or _file(cluster).exists()):
+    if _has_the_names(cluster) and (_is_host(cluster) or _file(cluster).exists()):
+        _remove_predecessor(cluster)
         _compose(cluster, "up", "--detach", "--remove-orphans")
 
 
 def renew(cluster: Cluster) -> None:
-    """For `haop up`: start those that this machine has. Replacing them would disconnect their clients."""
+    """For `haop up`: start those that this machine has had. Replacing them would disconnect their clients."""
     if not _file(cluster).exists():
         return
     if not _network(cluster):
         remove(cluster)
-    elif _containers(running.guests(cluster).local, f"{_FOLDER}={cluster.project.root}"):
+    elif _has_the_names(cluster):
         _compose(cluster, "up", "--detach", "--no-recreate")
 
 
@@ -77,7 +82,7 @@ def remove(cluster: Cluster) -> None:
     if _file(cluster).exists():
         from haop.docker import helpers
 
-        helpers.remove_labelled(running.guests(cluster).local, f"{_FOLDER}={cluster.project.root}")
+        helpers.remove_labelled(running.guests(cluster).local, f"{_PROJECT}={_project(cluster.project.spec)}")
         _file(cluster).unlink()
 
 
@@ -93,11 +98,40 @@ def reclaim(cluster: Cluster) -> None:
     from haop.docker import helpers
 
     docker, label = cluster.runtime.containers(spec.nodes[0].name), f"{_NETWORK}={spec.name}"
-    for folder in {Path(labels[_FOLDER]) for labels in _containers(docker, label)}:
-        if (folder / CONFIG).exists() and not (moved.departure(other := load(folder)) or moved.arrival(other)):
-            hint = f"work there: haop -C {folder} status; or remove endpoint.network there, then: haop up"
-            raise Refused(f"{PRIMARY_NAME} on the network {spec.name} leads to the cluster in {folder}", hint=hint)
-        helpers.remove_labelled(docker, f"{_FOLDER}={folder}")
+    for folder, name in {(Path(labels[_FOLDER]), labels[_PROJECT]) for labels in _containers(docker, label)}:
+        leads = f"{PRIMARY_NAME} on the network {spec.name} leads to the cluster"
+        if not (folder / CONFIG).exists():  # it may have been renamed
+            hint = f"work in its folder; if that cluster is gone: docker compose --project-name {name} down"
+            raise Refused(f"{leads} that was in {folder}", hint=hint)
+        if not _is_moving(load(folder)):
+            hint = f"work there: haop -C {folder} status; or remove network and aliases under [endpoint] there; haop up"
+            raise Refused(f"{leads} in {folder}", hint=hint)
+        helpers.remove_labelled(docker, f"{_PROJECT}={name}")
+
+
+def _is_moving(project: Project) -> bool:
+    return bool(moved.departure(project) or moved.arrival(project))
+
+
+def _has_the_names(cluster: Cluster) -> bool:
+    """Not while the cluster takes no writes, or the old stack's own endpoint runs."""
+    if not (name := _network(cluster)) or _is_moving(cluster.project):
+        return False
+    from haop.docker.containers import Containers
+
+    with suppress(HaopError):
+        return not ((found := Containers(name, None).inspect(PrimaryEndpoint.name)) and found["State"]["Running"])
+    return False
+
+
+def _remove_predecessor(cluster: Cluster) -> None:
+    """After a move from hosts to hosts, the other machines still have the containers of the earlier cluster."""
+    from haop.docker import helpers
+
+    docker = running.guests(cluster).local
+    for labels in _containers(docker, f"{_NETWORK}={_network(cluster)}"):
+        if labels[_PROJECT] != _project(cluster.project.spec):
+            helpers.remove_labelled(docker, f"{_PROJECT}={labels[_PROJECT]}")
 
 
 def _containers(docker: "Containers", label: str) -> list[dict[str, str]]:
@@ -142,7 +176,7 @@ def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
     from haop.project.rendering import FILES_VOLUME
 
     project, name = cluster.project, _project(cluster.project.spec)
-    nodes = [alias for alias in endpoint.aliases if alias != _POOLER]
+    nodes = [alias for alias in endpoint.aliases if alias != _POOLER]  # any of them may have been the primary
 
     def service(aliases: list[str], published: int, **variables: str) -> dict[str, Any]:
         return {
@@ -156,8 +190,8 @@ def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
         }
 
     services = {
-        PRIMARY_NAME: service(nodes[:1], endpoint.port),
-        REPLICA_NAME: service(nodes[1:], endpoint.replica_port, **rehearsal.TO_STANDBY),
+        PRIMARY_NAME: service(nodes, endpoint.port),
+        REPLICA_NAME: service([], endpoint.replica_port, **rehearsal.TO_STANDBY),
         **({_POOLER: service([], 0, HAOP_PORT=str(_POOLER_PORT))} if _POOLER in endpoint.aliases else {}),
     }
     services[PRIMARY_NAME]["labels"][ADOPTED] = name  # the one that haop examines

@@ -14,6 +14,7 @@ from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
 from haop.model.text import size
 from haop.system.progress import Progress
+from haop.system.waiting import WorkProbe
 
 ARCHIVED = "the archive"  # instead of the name of a dead primary
 
@@ -462,3 +463,18 @@ class Replaceable(Protocol):
         Raises:
             HaopError: no node has the record; nothing was promoted.
         """
+
+
+@runtime_checkable
+class Following(Replaceable, Protocol):
+    """An engine whose first node can be a lasting standby of a cluster on another machine (`haop follow`)."""
+
+    def start_follower(self, cloning: WorkProbe, *, rebuild: bool = False) -> None:
+        """Start, clone or rewind that node; `cloning` is the progress of its base backup.
+
+        Raises:
+            HaopError: it did not start; after a rebuild it has its old data again.
+        """
+
+    def promote_follower(self, *, is_lossless: bool) -> None:
+        """Make that node the primary, unless it is. `is_lossless`: it has the other cluster's last record."""

@@ -2,10 +2,12 @@
 
 from collections.abc import Iterable, Iterator
 
+from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, NoAnswer, Reachable
 from haop.model.text import size
+from haop.postgres import replication
 from haop.postgres.connection import Login, connected
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK
@@ -56,6 +58,15 @@ def checkpoint(runtime: Runtime, name: str, admin: Login) -> None:
     wait_for_call(
         write, deadline=_CHECKPOINT_SECONDS, waiting_for=f"a checkpoint of {name}", progress=lambda: runtime.work(name)
     )
+
+
+def prepare_hand_over(runtime: Runtime, name: str, admin: Login) -> Lsn:
+    """Write a checkpoint. Returns a position after it, which the next primary should have before writes stop."""
+    checkpoint(runtime, name, admin)
+    with connected(runtime.endpoint(name), admin, answer_seconds=_CHECKPOINT_SECONDS) as connection:
+        last = replication.write_token(connection, "haop hand-over")
+        replication.write_token(connection, "haop hand-over")  # a standby has all of a record once it has the next
+        return last
 
 
 def _is_catching_up(status: ClusterStatus, node: Reachable) -> bool:

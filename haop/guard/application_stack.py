@@ -6,8 +6,7 @@ The guard learns from Docker's events that the endpoint's service is asked to st
 
 import logging
 import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from datetime import datetime
 from itertools import repeat
 from pathlib import Path, PurePosixPath
@@ -77,19 +76,6 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
             _tell(cluster, "stopped", result)
 
 
-@contextmanager
-def _acting(project: Project) -> Iterator[None]:
-    """Take the right to move the primary, after the guard's present action or a command."""
-    with ExitStack() as held:
-        wait_until(
-            lambda: held.enter_context(guard_hold.guard_may_act(project)),
-            deadline=_ACTION_SECONDS,
-            pause=0.2,
-            waiting_for="a command of haop, or the guard's present action, to end",
-        )
-        yield
-
-
 def _runs_since(cluster: Cluster, at: datetime) -> bool:
     """Whether the endpoint runs, and was started after that time."""
     found = cluster.runtime.containers(_ENDPOINT).inspect(_ENDPOINT)
@@ -103,7 +89,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
         The result, as a sentence; None if the endpoint has been started again since it was asked to stop.
     """
     project, spec = cluster.project, cluster.project.spec
-    with audited(project, "guard stop with stack") as outcome, _acting(project):
+    with audited(project, "guard stop with stack") as outcome, guard_hold.acting(project, _ACTION_SECONDS):
         if _runs_since(cluster, at):
             outcome.detail = "the endpoint runs again; the nodes were not stopped"
             return None
@@ -155,7 +141,7 @@ def _start(cluster: Cluster) -> None:
     if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == guard_hold.REPLACING):
         return
     try:
-        with _acting(project), audited(project, "guard start with stack"):
+        with guard_hold.acting(project, _ACTION_SECONDS), audited(project, "guard start with stack"):
             adopted_volume.require_own_files(cluster)
             services = [each for each in cluster.services().values() if not (each.supervises or each.is_guest)]
             for service in sorted(services, key=lambda each: not _is_primary(cluster, each.name)):

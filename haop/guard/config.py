@@ -45,6 +45,7 @@ class GuardService(Sidecar):
 
     name: ClassVar[str] = "guard"
     is_guard: ClassVar[bool] = True
+    runs_on_follower: ClassVar[bool] = True
     serves_clients: ClassVar[bool] = False
     logs_as_node: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("guard.sh",)

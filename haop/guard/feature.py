@@ -15,6 +15,8 @@ from haop.system.progress import NO_PROGRESS, Progress
 
 
 class GuardFeature(Feature):
+    on_follower = True
+
     def place(self, cluster: Cluster, placement: Placement, progress: Progress | None) -> Placement:
         guard = cluster.project.spec.guard
         if placement.no_service or not (guard.enabled and guard.service):

@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from haop.cluster import Cluster, trends
-from haop.cluster.feature import features
+from haop.cluster.feature import Feature, features
 from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError
 from haop.guard import application_stack, own_container, process
@@ -32,6 +32,7 @@ from haop.guard.observations import (
     WalPosition,
     apply,
 )
+from haop.guard.other_machine import OtherMachine
 from haop.guard.probes import Probes
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.process import GuardLock
@@ -83,6 +84,7 @@ class Guard:
         self._project_seen_at = time.monotonic()
         self._drill: str | None = None  # the drill in progress, if any
         self._stops = Stops(cluster) if cluster.deployment.in_containers else None
+        self._other_machine = OtherMachine(cluster.project)
         self._is_undecided = False
         self._is_service = own_container.is_service(cluster.project)
         self._version = applied.version(cluster.project)
@@ -106,7 +108,10 @@ class Guard:
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
         if spec.guests:
             run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
-        if spec.logical:
+        for feature in features(of_follower=True) if spec.has_link else ():
+            if type(feature).supervise is not Feature.supervise:
+                run_supervised(feature.name, partial(feature.supervise, self._cluster, until), until, self._problems)
+        if spec.logical and not spec.follows:
             run_supervised("logical slots", partial(keep_until, self._cluster, until), until, self._problems)
         if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
             run_supervised("monitoring", self._run_monitoring, until, self._problems)
@@ -216,7 +221,8 @@ class Guard:
 
     def _check_maintenance(self, *, is_stopped: bool) -> None:
         project, before = self._cluster.project, self._drill
-        reason = guard_hold.reason(project) or ("the stack is stopped" if is_stopped else None)
+        reason = self._other_machine.why_wait() or guard_hold.reason(project)
+        reason = reason or ("the stack is stopped" if is_stopped else None)
         self._view = self._view.with_pause(reason, time.monotonic())
         self._drill = intent.drill(project)
         if before and self._drill != before:
@@ -328,6 +334,8 @@ class Guard:
             with guard_hold.guard_may_act(self._cluster.project) as allowed:
                 # The stack may have been stopped since the decision.
                 if not allowed or not self._lock.keep() or (self._stops and self._stops.is_recorded()):
+                    return
+                if self._other_machine.why_wait():
                     return
                 if self._is_service:
                     own_container.beat(_ACTION_SECONDS)

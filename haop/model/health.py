@@ -37,7 +37,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
     """Every difference between the servers and `haop.toml`."""
     findings = [
         *_fences(status),
-        *_primaries(status),
+        *(() if spec.follows else _primaries(status)),
         *_missing_folder(status),
         *_mismatches(spec, status),
         *_durability(spec, status),
@@ -50,11 +50,11 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
     return tuple(findings)
 
 
-def health(status: ClusterStatus, findings: tuple[Finding, ...]) -> Health:
+def health(status: ClusterStatus, findings: tuple[Finding, ...], *, follows: bool = False) -> Health:
     """The cluster's health, for the cluster line and the exit code."""
     if len(status.primaries) > 1 or (status.primaries and status.fence_broken):
         return Health.TWO_PRIMARIES
-    if not status.primaries and not status.refusing_primary:
+    if not (status.primaries or status.refusing_primary or follows):
         return Health.NO_PRIMARY
     return Health.DEGRADED if any(f.severity is not Severity.INFO for f in findings) else Health.HEALTHY
 

@@ -67,6 +67,7 @@ class Service:
     volume: Volume | None = None
     # To their mount points; read-only. Over hosts they are paths of its host, on Compose folders among the records.
     folders: Mapping[str, str] = field(default_factory=dict)
+    writable_folders: Mapping[str, str] = field(default_factory=dict)  # on Compose: among the records, too
     init_scripts: str | None = None  # a folder, relative to the stack, whose scripts run in a new cluster
     devices: Mapping[str, str] = field(default_factory=dict)  # of its host, to their paths in the container
     user: str | None = None

@@ -54,6 +54,7 @@ _SUPERUSER: Mapping[str, str] = {
     "session_preload_libraries": "",
 }
 
+FOLLOWER = "haop_follower"  # the other machine as a receiver of WAL, and its slot
 ARCHIVE = "haop_archive"  # the archive's name as a receiver of WAL, and that of its slot; no node can have it
 
 

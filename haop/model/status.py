@@ -126,9 +126,14 @@ class ClusterStatus:
             return None
         return next((s for s in self.primary.server.slots if s.name == name), None)
 
-    def streams(self, name: str) -> bool:
-        """Whether that standby is streaming from the primary: both ends report it, on the same timeline."""
+    def streams(self, name: str, *, from_elsewhere: bool = False) -> bool:
+        """Whether that standby is streaming from the primary: both ends report it, on the same timeline.
+
+        With `from_elsewhere` the primary is on another machine, and only the standby is asked.
+        """
         node, sender = self.node(name), self.sender(name)
+        if from_elsewhere:
+            return isinstance(node, Reachable) and node.server.receiver == "streaming"
         return (
             isinstance(node, Reachable)
             and self.primary is not None

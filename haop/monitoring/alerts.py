@@ -101,6 +101,21 @@ ALERTS = (
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour", _codes("guard-paused")),
     FAILOVER,
     Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer", _codes("host-silent")),
+    Alert(
+        "HaopSourceLost",
+        "critical",
+        15,
+        "The machine that takes the writes does not answer, or has no primary",
+        _codes("source-silent|source-no-primary"),
+    ),
+    Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over", _codes("superseded")),
+    Alert(
+        "HaopFollowerBehind",
+        "warning",
+        2 * _MINUTE,
+        "The second machine does not have the latest commits",
+        _codes("follower-silent|follower-broken|follower-lagging"),
+    ),
     NOT_STREAMING,
     Alert("HaopReplicationLag", "warning", 2 * _MINUTE, "{{ $labels.node }} lags behind", _codes("lagging")),
     Alert(

@@ -39,6 +39,7 @@ class Notify(Sidecar):
     has_standbys: ClassVar[bool] = True
     serves_clients: ClassVar[bool] = False
     scrapes: ClassVar[bool] = True
+    runs_on_follower: ClassVar[bool] = True
     keeps_data: ClassVar[bool] = True
     logs_as_node: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("monitoring.sh",)

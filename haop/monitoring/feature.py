@@ -24,6 +24,8 @@ _START_SECONDS = 20.0
 
 
 class MonitoringFeature(Feature):
+    on_follower = True
+
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
         """Stop an orphaned notifier: without metrics it would send an alert."""
         for name in {Monitoring.name, Notify.name} & {*orphans}:  # the engine removes its standbys

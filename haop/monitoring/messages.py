@@ -65,6 +65,12 @@ _EVENTS = {
     ("guard kill intruder", "done"): _Text(
         "a server ran on the fenced data of {node}", "warning", "find what started it: haop events", may_lose=True
     ),
+    ("promote", "done"): _Text(
+        "this machine has taken the writes over",
+        "warning",
+        "run the application here; then: haop status",
+        may_lose=True,
+    ),
     (TEST_ACTION, "done"): _Text("a test", "info", f"{_NOTHING}: alerts reach this address", TEST.name),
 }
 
@@ -143,12 +149,17 @@ def resolved(
 def writes(seen: Observation) -> str:
     """Whether the application can write."""
     codes = {finding.code for finding in seen.findings}
-    if "two-primaries" in codes:
-        return "go to more than one node: stop the application"
-    if "no-primary" in codes:
-        return "fail: there is no primary"
-    if not seen.primary:
-        return "unknown: haop cannot query the primary"
+    verdicts = {
+        "two-primaries": "go to more than one node: stop the application",
+        "superseded": "go to the other machine; here they fail",
+        "source-no-primary": "fail: there is no primary",
+        "source-silent": f"unknown: {seen.source} does not answer",
+        "no-primary": "fail: there is no primary",
+    }
+    if verdict := next((text for code, text in verdicts.items() if code in codes), None):
+        return verdict
+    if seen.source or not seen.primary:
+        return f"go to {seen.source}" if seen.source else "unknown: haop cannot query the primary"
     for finding in seen.findings:
         if finding.code in _WRITES_FAIL or (finding.code in DISK_FAILS and finding.node is None):
             return f"fail: {finding.message}"

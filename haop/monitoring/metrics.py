@@ -176,7 +176,7 @@ METRICS = (
         "haop_standby_streaming",
         "Whether a node that is not the primary streams from it.",
         _NODE,
-        _standbys(lambda snapshot, name: float(snapshot.status.streams(name))),
+        _standbys(lambda snapshot, name: float(snapshot.status.streams(name, from_elsewhere=snapshot.spec.follows))),
     ),
     Metric(
         "haop_replication_lag_bytes",
@@ -189,6 +189,24 @@ METRICS = (
         "Age of the last replayed transaction, while a standby has WAL left to replay.",
         _NODE,
         _servers(_lag_seconds),
+    ),
+    Metric(
+        "haop_follower_lag_bytes",
+        "WAL that the source has written and the follower on the other machine has not replayed.",
+        (),
+        _one(lambda snapshot: snapshot.contact.lag_bytes if snapshot.contact else None),
+    ),
+    Metric(
+        "haop_follower_lag_seconds",
+        "Age of the oldest WAL that the follower has not replayed.",
+        (),
+        _one(lambda snapshot: snapshot.contact.lag_seconds if snapshot.contact else None),
+    ),
+    Metric(
+        "haop_other_machine_seen_timestamp_seconds",
+        "When source and follower have last been in contact.",
+        (),
+        _one(lambda snapshot: snapshot.contact.seen_at if snapshot.contact else None),
     ),
     Metric(
         "haop_synchronous_standbys", "With durability sync: standbys that confirm each commit.", (), _one(_synchronous)

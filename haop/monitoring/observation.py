@@ -19,6 +19,7 @@ class Observation:
     findings: tuple[Finding, ...] = ()
     events: tuple[Event, ...] = ()  # the recent ones, oldest first
     primary: str | None = None
+    source: str | None = None  # of a follower: the machine that takes the writes
     commits_wait: bool = False  # for a synchronous standby that is not connected
     complete: bool = False  # every check ran against the present primary, so a missing finding means a recovery
 

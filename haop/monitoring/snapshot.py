@@ -32,7 +32,8 @@ from haop.pooler import feature as pooler
 from haop.postgres import observe, stats
 from haop.postgres.connection import BoundedConnection, Login, Unanswered, opened, statement_failure
 from haop.postgres.stats import ServerStats
-from haop.project import Event, guard_hold
+from haop.project import Event, guard_hold, relation
+from haop.project.relation import Contact
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS = 2.0
@@ -104,6 +105,7 @@ class Snapshot:
     events: tuple[Event, ...]  # all failovers, and the other events that the notifier needs; oldest first
     drilled_at: datetime | None
     slow: SlowMetrics | None  # None before the first refresh, or if stale
+    contact: Contact | None = None  # with the other machine
     is_overdue: bool  # refreshes have failed or hung for minutes
 
     @property
@@ -124,14 +126,15 @@ class Snapshot:
     def assessment(self) -> Assessment:
         findings = tuple(sorted(self.findings, key=lambda finding: list(Severity).index(finding.severity)))
         sidecars = self.slow.assessment.sidecars if self.slow else {}
-        return Assessment(self.status, findings, health(self.status, findings), sidecars)
+        found = health(self.status, findings, follows=self.spec.follows)
+        return Assessment(self.status, findings, found, sidecars, self.contact)
 
     @property
     def is_complete(self) -> bool:
         """Whether every check has run against the present primary."""
         slow = self._current_slow
         has_gap = not slow or any(finding.code == NOT_EXAMINED for finding in slow.assessment.findings)
-        return self.status.primary is not None and not has_gap
+        return (self.status.primary is not None or self.spec.follows) and not has_gap
 
     @property
     def failovers(self) -> list[Event]:
@@ -149,6 +152,7 @@ class Snapshot:
             primary=primary.name if primary else None,
             commits_wait=bool(primary and commits_wait(self.spec, primary.server)),
             complete=self.is_complete,
+            source=self.contact.peer if self.contact and self.spec.follows else None,
         )
 
     @property
@@ -159,6 +163,14 @@ class Snapshot:
 
 def _topology(observed: ClusterStatus) -> Topology:
     return frozenset((node.name, node.server.role) for node in observed.reachable)
+
+
+def _standing(contact: Contact | None) -> tuple[object, ...]:
+    """What the findings about the other machine depend on."""
+    if not (contact and contact.theirs):
+        return ()
+    servers = (each.position and each.position.is_streaming for each in (contact.own, contact.theirs))
+    return contact.is_silent, contact.own.stage, contact.theirs.stage, contact.theirs.configuration, *servers
 
 
 class Sampler:
@@ -190,6 +202,10 @@ class Sampler:
             if time.monotonic() - self._refreshed_at > _STALE_SECONDS:
                 self._slow = None  # for example because Docker does not answer
             is_overdue = time.monotonic() - (self._awaited_since or time.monotonic()) > _STALE_SECONDS
+            project = self._cluster.project
+            contact = relation.contact(project.records) if project.spec.has_link else None
+            if self._slow and _standing(contact) != _standing(self._slow.assessment.contact):
+                self._is_outdated = True
             if self._refresh_is_due(topology := _topology(observed)):
                 self._is_outdated, self._awaited_since = False, self._awaited_since or time.monotonic()
                 # It may hang, as on a network disk.
@@ -202,6 +218,7 @@ class Sampler:
                 events=tuple(self._events.values()),
                 drilled_at=self._cluster.project.last_drill_at(),
                 slow=self._slow,
+                contact=contact,
                 is_overdue=is_overdue,
             )
 

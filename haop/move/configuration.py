@@ -1,13 +1,10 @@
 """The `haop.toml` and `.env` of the new cluster: those of the old one, except for the keys that are listed here."""
 
-import io
 import ipaddress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
-
-from dotenv.parser import parse_stream
 
 from haop.adoption.rules import with_env_values
 from haop.backup.config import Archive, Offsite
@@ -21,7 +18,7 @@ from haop.operations import sizing
 from haop.operations.init import InitOptions, check_config, specification
 from haop.pooler.config import Pooler
 from haop.postgres.accounts import Accounts
-from haop.project import CONFIG, ENV, Project, config_file, rendering
+from haop.project import CONFIG, ENV, Project, config_file, env_file, rendering
 from haop.runtimes.hosts.ssh import is_this_machine
 
 _STAYS = "it keeps running in the old project, and uses the new cluster"
@@ -36,6 +33,7 @@ _EXCLUDED = {
     "guard": "Patroni fails over instead; for metrics, use [monitoring]",
     "local": "the nodes run in containers",
     "endpoint": "",
+    "follow": "",
     "redis": _STAYS,
     "web": _STAYS,
     "postgres.sizing": _SIZED,
@@ -167,7 +165,7 @@ def _repository(archive: Archive, new: ClusterSpec, *, is_only_copy: bool) -> di
 
 def _environment(old: Project, new: str) -> str:
     """The new `.env` with the old lines of haop's keys. An application's secrets stay here: each host gets the file."""
-    known = _assignments((old.root / ENV).read_text(encoding="utf-8-sig"))
+    known = env_file.assignments((old.root / ENV).read_text(encoding="utf-8-sig"))
     known.pop("CLUSTER_ID", None)
     lines = [known.get(line.partition("=")[0], line) for line in new.splitlines()]
     offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()
@@ -177,8 +175,3 @@ def _environment(old: Project, new: str) -> str:
     changed = {spec.password_key(role): held[role] for role in held.keys() & {spec.owner, *spec.roles}}
     changed |= {"POSTGRES_PASSWORD": held["postgres"]} if "postgres" in held else {}
     return with_env_values("\n".join(lines) + "\n", changed)
-
-
-def _assignments(text: str) -> dict[str, str]:
-    """As they are written; a private key has several lines."""
-    return {line.key: line.original.string.strip() for line in parse_stream(io.StringIO(text)) if line.key}

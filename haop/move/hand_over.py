@@ -20,7 +20,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
 from haop.move import services
 from haop.operations import render, status, up
-from haop.postgres import examine, replication
+from haop.postgres import examine
 from haop.postgres.connection import connected
 from haop.project import CONFIG, guard_hold, intent, moved, replacement
 from haop.project.audit import audited
@@ -158,7 +158,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         if primary_of(old) != primary:
             raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
         with progress.step("checkpoint; the new cluster catches up"):
-            new_engine.await_final_record(_checkpoint(old, primary))
+            new_engine.await_final_record(work.prepare_hand_over(old.runtime, primary, old.accounts.admin))
         stop_features(old)
         guard_hold.pause(old.project, None, guard_hold.REPLACING)
         intent.begin(old.project, "move", primary)
@@ -200,15 +200,6 @@ def primary_of(cluster: Cluster) -> str:
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("the cluster to be moved has no primary", hint=f"haop -C {cluster.project.root} status")
     return primary.name
-
-
-def _checkpoint(cluster: Cluster, primary: str) -> Lsn:
-    """Run a checkpoint, which makes the shutdown quick. Returns the primary's LSN after it."""
-    work.checkpoint(cluster.runtime, primary, cluster.accounts.admin)
-    with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin, answer_seconds=300) as connection:
-        last = replication.write_token(connection, "haop move")
-        replication.write_token(connection, "haop move")  # a standby has all of a record once it has the next
-        return last
 
 
 def _check_target(new: Cluster, endpoint: Endpoint) -> None:

@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext, suppress
 
+from haop.backup import ending
 from haop.backup.config import Archive, Offsite, archives
-from haop.backup.service import BackupService, started
 from haop.cluster import Cluster
 from haop.docker import compose, helpers
 from haop.endpoint import network
@@ -92,9 +92,12 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
     before, after = _repository(old.project.spec), _repository(spec)
     if before and after and before != after:
         yield f"[backup]: new backups go to {after}; the earlier ones stay in {before}"
+    if old.project.spec.guest and spec.endpoint:
+        elsewhere = "on other machines, afterwards: haop join" if spec.hosts else "stop the copies elsewhere"
+        yield f"{spec.endpoint.service or PRIMARY_NAME}: only this machine's is changed; {elsewhere}"
     if not spec.hosts:
-        if old.project.spec.guest and spec.endpoint:
-            yield f"{spec.endpoint.service or PRIMARY_NAME}: only this machine's leads here; stop the copies elsewhere"
+        if old.project.spec.endpoint and (aliases := old.project.spec.endpoint.aliases):
+            yield f"until the hand-over, {', '.join(aliases)} may lead to the copy, which takes no writes; db does not"
         return
     if service := spec.adopted_service:
         yield f"{service}: its container is replaced within about a second; then its clients wait for the hand-over"
@@ -126,9 +129,7 @@ def begin_offsite_line(old: Cluster, new: Cluster) -> None:
     """Let the new cluster upload to a new line of the store, so that a restore takes the old cluster's as ended."""
     both_upload = all(Offsite.name in each.project.spec.sidecars for each in (old, new))
     if both_upload and _repository(old.project.spec) != _repository(new.project.spec):
-        # Without the mark `haop status` reports a second writer, and a restore asks for the line.
-        with suppress(HaopError), started(new, Archive.name):
-            BackupService.of(new).run("restored")
+        ending.begin_offsite_line(new)
 
 
 def stop(cluster: Cluster) -> None:

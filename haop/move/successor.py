@@ -15,7 +15,7 @@ from haop.move import configuration, image, services
 from haop.move.hand_over import primary_of
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, write_project
-from haop.project import CONFIG, Project, config_file, guard_hold, load, moved
+from haop.project import CONFIG, Project, config_file, guard_hold, load, moved, relation
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -39,6 +39,8 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     """
     if folder == old.project.root:
         raise Refused("that is this cluster", hint="name another folder")
+    if follower := relation.follower_of(old.project.records):
+        raise Refused(f"{follower} follows this cluster, and could not follow several hosts", hint="haop follow --stop")
     service.require_lines(old.project)
     if not old.runtime.tls:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")

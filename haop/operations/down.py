@@ -8,8 +8,9 @@ from haop.errors import Refused
 from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
-from haop.project import guard_hold, intent, losses, moved, replacement
+from haop.project import guard_hold, intent, losses, moved, relation, replacement
 from haop.project.audit import audited
+from haop.project.relation import Stage
 from haop.system.progress import Progress
 
 
@@ -26,7 +27,8 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
     orphans = runtime.orphans()
     nodes = [*(node.name for node in spec.nodes), *orphans]
     if volumes:
-        if not moved.departure(cluster.project):  # else its successor has the newest data
+        stage = relation.stage_of(cluster.project.records)
+        if not moved.departure(cluster.project) and stage in {None, Stage.SOURCE}:  # else another has the newest data
             _check_adopted(cluster)
     else:
         external_files.require_own_data(spec, cluster.engine.observe(), nodes)

@@ -17,8 +17,9 @@ from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
-from haop.project import losses, unfinished
+from haop.project import losses, relation, unfinished
 from haop.project.record_file import Damaged
+from haop.project.relation import Contact
 
 _LOG = logging.getLogger(__name__)
 # Replication problems of the whole cluster. Those of a single node have the node's name.
@@ -35,6 +36,7 @@ class Assessment:
     findings: tuple[Finding, ...]
     health: Health
     sidecars: Mapping[str, ServiceState]
+    contact: Contact | None = None  # with the other machine
     # Of a command that has replaced the data:
     warnings: tuple[str, ...] = ()
     refused_writes: tuple[Finding, ...] = ()  # also among the findings
@@ -110,7 +112,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     with ThreadPoolExecutor(1, "servers") as pool:  # they answer while the features are imported and ask the runtime
         answers = pool.submit(_findings, of_servers if whole else of_disks)
         findings = (*assess(spec, status), *external_files.assess(spec, status), *_findings(of_records))
-        hooks = features() if whole else []
+        hooks = features(of_follower=spec.follows) if whole else []
         more = _findings({f"the {each.name} feature": partial(each.findings, cluster, status) for each in hooks})
         findings += (*answers.result(), *more)
     for each in hooks:
@@ -121,7 +123,8 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     with suppress(OSError):
         findings = tuple(unfinished.with_hints_that_lead_out(cluster.project, findings))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
-    return Assessment(status, findings, health(status, findings), sidecars)
+    contact = relation.contact(cluster.project.records) if spec.has_link else None
+    return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
 
 
 def _findings(parts: _Parts) -> list[Finding]:

@@ -29,7 +29,10 @@ _BACKUP_PREFIX = "haop.before_"
 _GRACE_SECONDS = 0.05
 _SUMMARIZER_SECONDS = 0.25
 _RELOAD_SECONDS = 5.0
-_OVERRIDDEN = ("recovery_min_apply_delay", "restore_command", "summarize_wal")
+_OVERRIDDEN = (
+    "recovery_min_apply_delay", "restore_command", "summarize_wal",
+    "hot_standby_feedback", "sync_replication_slots", "wal_retrieve_retry_interval",  # by templates/node/follower.sh
+)  # fmt: skip
 _AUTO_CONF = """
 SELECT name, setting FROM pg_file_settings
 WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf' ORDER BY seqno

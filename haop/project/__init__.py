@@ -26,7 +26,7 @@ from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError, nearest
 from haop.model.finding import Finding, Severity
-from haop.project import event_log, records
+from haop.project import event_log, records, relation
 from haop.project import placement as placements
 from haop.project.placement import Placement
 from haop.system import privileges
@@ -137,6 +137,11 @@ class Project:
     home: Path | None = None  # of a Compose cluster; it exists once the stack has been started
     placement: Placement = _DEFAULT_PLACEMENT
     is_applied: bool = False  # the configuration is that of the applied copy, not that of the folder
+
+    @property
+    def whole(self) -> "Project":
+        """With all nodes and sidecars of `haop.toml`, also if the cluster is a follower."""
+        return replace(self, spec=self.spec.whole or self.spec)
 
     @property
     def state(self) -> Path:
@@ -436,7 +441,7 @@ def load(start: Path) -> Project:
     with suppress(OSError):  # a full disk, or a user who may only read: the next command does it
         records.gather(root / STATE, _records(root, home))
     placement = placements.read(_records(root, home)) if declared.deployment is COMPOSE else _DEFAULT_PLACEMENT
-    return Project(root, _spec(root / CONFIG, document, placement), home, placement)
+    return _in_its_role(Project(root, _spec(root / CONFIG, document, placement), home, placement))
 
 
 def former_name(former: str, name: str) -> Refused:
@@ -459,7 +464,12 @@ def load_applied(start: Path) -> Project | None:
         return None
     placement = placements.read(path.parent)
     spec = _spec(path, _document(path), placement)
-    return Project(root, spec, home if spec.deployment is COMPOSE else None, placement, is_applied=True)
+    return _in_its_role(Project(root, spec, home if spec.deployment is COMPOSE else None, placement, is_applied=True))
+
+
+def _in_its_role(project: Project) -> Project:
+    stage = relation.stage_of(project.records)
+    return replace(project, spec=project.spec.as_follower()) if stage and stage.has_one_node else project
 
 
 def with_document(project: Project, document: Mapping[str, Any]) -> Project:

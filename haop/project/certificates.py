@@ -5,6 +5,7 @@ versions do not pass it. They are signed again with the same keys, so a client t
 """
 
 import ipaddress
+import secrets
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -72,6 +73,18 @@ def issue_client(folder: Path, client: str) -> None:
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         )
         _write(path, builder.sign(issuer_key, hashes.SHA256()))
+
+
+def self_signed(folder: Path, name: str) -> str:
+    """A certificate that its peer pins, as PEM; it is created with its key if it is missing."""
+    path = folder / f"{name}.crt"
+    if not path.exists():
+        key, subject = _new_key(folder / f"{name}.key"), _name(f"haop {secrets.token_hex(8)}")
+        usages = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
+        _write(
+            path, _builder(subject, subject, key, key).add_extension(usages, critical=False).sign(key, hashes.SHA256())
+        )
+    return path.read_text(encoding="utf-8")
 
 
 def expiry(content: bytes) -> datetime:

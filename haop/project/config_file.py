@@ -2,11 +2,13 @@
 
 import json
 import re
+import stat
 import tomllib
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from haop.project import CONFIG, Project
+from haop.system import state_file
 
 _VALUE = r"""("[^"\n]*"|'[^'\n]*'|\d+|true|false|\[[^\]\n]*\])"""
 
@@ -14,6 +16,13 @@ _VALUE = r"""("[^"\n]*"|'[^'\n]*'|\d+|true|false|\[[^\]\n]*\])"""
 def read(project: Project) -> str:
     """The text, with its own line ends and byte order mark."""
     return (project.root / CONFIG).read_bytes().decode()
+
+
+def write(project: Project, text: str) -> None:
+    """Replace the text atomically; a link and the file's mode stay."""
+    path = (project.root / CONFIG).resolve()
+    if text != read(project):
+        state_file.replace(path, text.encode(), mode=stat.S_IMODE(path.stat().st_mode))
 
 
 def tables(project: Project) -> dict[str, dict[str, Any]]:

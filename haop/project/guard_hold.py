@@ -66,6 +66,23 @@ def guard_may_act(project: Project) -> Iterator[bool]:
         yield acquired is not None
 
 
+@contextmanager
+def acting(project: Project, seconds: float) -> Iterator[None]:
+    """For another thread of the guard: take the right to move the primary, after the present action or a command.
+
+    Raises:
+        DeadlineExceeded: that did not end within so many seconds.
+    """
+    with ExitStack() as held:
+        wait_until(
+            lambda: held.enter_context(guard_may_act(project)),
+            deadline=seconds,
+            pause=0.05,
+            waiting_for="a command of haop, or the guard's present action, to end",
+        )
+        yield
+
+
 def hold(project: Project, command: str) -> AbstractContextManager[None]:
     """For a command: the guard does not act while the context is open. Waits until its current action has ended.
 

@@ -128,6 +128,12 @@ def add(project: Project, loss: Loss) -> None:
         _LOG.warning("cannot store the loss of %s: %s", loss, error)
 
 
+def withdraw(project: Project, node: str) -> None:
+    """Forget the losses of unknown extent of a node, which has told what it had."""
+    with _locked(project):
+        _write(project, [each for each in read(project) if each.node != node or each.end is not None])
+
+
 def add_reported(project: Project, loss: Loss) -> None:
     """Store a loss as a node has reported it to etcd. `add` could merge it, and so change its identity."""
     with _locked(project):

@@ -49,12 +49,17 @@ class RecordFile(Generic[T]):
             state_file.write(self.path, json.dumps(asdict(record), indent=2))
 
     def _parse(self, content: bytes) -> T:
-        import msgspec  # noqa: PLC0415 - every command looks for records, and most find none
-
         document = json.loads(content)
         if isinstance(document, list):  # an earlier release wrote only the first field
             document = {next(iter(self.kind.__dataclass_fields__)): document}
-        try:
-            return msgspec.convert(document, self.kind)
-        except msgspec.ValidationError as error:
-            raise ValueError(error) from error
+        return converted(document, self.kind)
+
+
+def converted(document: object, kind: type[T]) -> T:
+    """The dataclass of a JSON document; raises `ValueError` if it has another shape."""
+    import msgspec  # noqa: PLC0415 - every command looks for records, and most find none
+
+    try:
+        return msgspec.convert(document, kind)
+    except msgspec.ValidationError as error:
+        raise ValueError(error) from error

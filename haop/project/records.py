@@ -21,7 +21,7 @@ AGREED_PASSWORDS = "secrets/agreed_passwords.json"  # the last ones that both `.
 _LINKED = (APPLIED, "drills", event_log.NAME, "guard", "losses", "salvage")
 _OTHERS = (
     f"{event_log.NAME}.1", f"{event_log.NAME}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
-    "open.json", "replaced.json", "restoring", "trends.json", "upgrade.json", "upgrade-minor.json",
+    "link", "open.json", "replaced.json", "restoring", "trends.json", "upgrade.json", "upgrade-minor.json",
 )  # fmt: skip
 _LOCKS = {"lock", "acting", "promotion-held"}  # in `guard`: a lock belongs to its file
 

@@ -13,6 +13,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from haop.features import sidecar_kinds
 from haop.model import settings
 from haop.model.config.sections import OWN_PARAMETERS, layout
+from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.config.sizing import Machine, for_machine
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.model.service import Endpoint, Kind, Service
@@ -64,6 +65,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "sizing": {name: value for name, value in spec.sizing.items() if name not in spec.parameters},
         "copies_slots": spec.copies_slots,
         "archive_slot": settings.ARCHIVE if spec.has_archive else "",
+        "link": LINK_ADDRESS.host if spec.has_link else "",
         "advances_archive_slot": spec.advances_archive_slot,
         "summarises": spec.has_archive and version.incremental_backups,
         **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},

@@ -74,7 +74,7 @@ def interrupted(message: str, hint: str, node: str | None = None) -> Finding:
     return Finding(code="interrupted", severity=Severity.WARNING, node=node, message=message, hint=hint)
 
 
-def _in_progress(summary: str) -> Unfinished:
+def in_progress(summary: str) -> Unfinished:
     return Unfinished(Finding(code="in-progress", severity=Severity.INFO, message=f"in progress: {summary}"))
 
 
@@ -98,7 +98,7 @@ def _replacement(project: Project) -> Iterator[Unfinished]:
     if not (record := replacement.read(project)):
         return
     if record.is_interrupted and locks.command(project):
-        yield _in_progress(f"the last steps of haop {record.by}")
+        yield in_progress(f"the last steps of haop {record.by}")
     elif record.is_interrupted:
         yield Unfinished(interrupted(f"interrupted: haop {record.by}", "complete it: haop up"))
     for task, failure in record.failures.items():
@@ -119,7 +119,7 @@ def _operation(project: Project) -> Iterator[Unfinished]:
     if not (record := intent.read(project)):
         return
     if intent.is_running(project, record):
-        yield _in_progress(record.summary)
+        yield in_progress(record.summary)
     elif intent.read(project) == record:  # else it has ended just now
         yield Unfinished(
             interrupted(f"interrupted: {record.summary}", f"repair the cluster: {record.remedy}", record.node)

@@ -13,7 +13,7 @@ from haop.model.config.spec import node_image
 from haop.model.server import version
 from haop.operations import render, restart, status, up
 from haop.postgres.connection import connected
-from haop.project import guard_hold
+from haop.project import guard_hold, relation
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, record
@@ -107,6 +107,8 @@ class Plan:
         if self.indexes:
             yield "until its rebuild an index may miss rows or accept duplicates; during it, its table's queries wait"
             yield "to be safe from that, stop the application first"
+        if self.outdated and (follower := relation.follower_of(self.new.project.records)):
+            yield f"the follower {follower} keeps its programs until you run haop follow there"
         yield from self.warnings
 
 

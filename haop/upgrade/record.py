@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from shlex import quote
 
-from haop.project import Project
+from haop.project import Project, relation
 from haop.project.record_file import RecordFile
 
 MINOR_REMEDY = "complete the upgrade: haop up; haop upgrade"
@@ -143,3 +143,13 @@ def _minor_file(project: Project) -> RecordFile[_Minor]:
 def _file(project: Project) -> RecordFile[Record]:
     hint = "if a node is the primary, delete upgrade.json of the records; else see: haop explain record-damaged"
     return RecordFile(project.records / "upgrade.json", Record, hint)
+
+
+def for_follower(project: Project) -> list[str]:
+    """The line of a plan about the second machine, if there is one."""
+    follower = relation.follower_of(project.records)
+    return (
+        [f"the follower {follower} keeps the present data, and gets no commits until haop follow there"]
+        if follower
+        else []
+    )

@@ -183,7 +183,8 @@ def _back(cluster: Cluster, begun: Record | None, operator: Operator, progress: 
     if not begun or begun.phase is Phase.FINISHING:
         raise Refused("no data of an older version are kept", hint="see the state of the cluster: haop status")
     if (lost := major.loss(cluster, begun)) and begun.phase is not Phase.RETURNING:
-        operator.tell([f"this loses {lost}", f"{begun.data(new=True)} are kept until haop upgrade --finish"])
+        kept = f"{begun.data(new=True)} are kept until haop upgrade --finish"
+        operator.tell([f"this loses {lost}", kept, *record.for_follower(cluster.project)])
         operator.confirm(f"Return to {begun.data(new=False)}?")
     return _done(major.go_back(cluster.project, begun, progress, lost))
 

@@ -13,6 +13,8 @@ replaying=haop-replaying  # in the data directory: its control file looks like a
 identity=$HAOP_CLUSTER/system_identifier
 slot=$HAOP_NODE
 case $slot in *-*) slot=$(printf '%s' "$slot" | tr - _) ;; esac
+client_name=$HAOP_NODE
+connect_seconds=2
 
 child=  # in a container: the background process that a signal stops
 untouched=  # a text that refuse appends
@@ -29,8 +31,8 @@ refuse() {
 # A WAL receiver ignores connect_timeout. Without tcp_user_timeout it could wait two minutes for a lost connection
 # attempt, long after the network works again.
 conninfo() {  # host, port, user
-    printf 'host=%s port=%s user=%s passfile=%s connect_timeout=2 tcp_user_timeout=5000 application_name=%s' \
-        "$1" "$2" "$3" "$(quoted "$HAOP_SECRETS/passfile")" "$HAOP_NODE"
+    printf 'host=%s port=%s user=%s passfile=%s connect_timeout=%s tcp_user_timeout=5000 application_name=%s' \
+        "$1" "$2" "$3" "$(quoted "$HAOP_SECRETS/passfile")" "$connect_seconds" "$client_name"
     auth_options
 }
 

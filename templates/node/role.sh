@@ -26,7 +26,7 @@ prepare_empty() {
     rm -rf "$side"
     if [ -d "$PGDATA" ]; then rmdir "$PGDATA"; fi
     find_primary
-    if [ -z "$primary" ] && [ "$HAOP_NODE" = "$first" ] && [ ! -f "$identity" ]; then
+    if [ -z "$primary" ] && [ "$HAOP_NODE" = "$first" ] && [ ! -f "$identity" ] && [ "$link_role" = source ]; then
         initialise
         return
     fi
@@ -103,6 +103,9 @@ prepare_existing() {
     spaces_here=$(own_tablespaces) || { printf '%s\n' "$spaces_here"; exit 78; }
     if [ "$marker" = rejoin ]; then
         await_primary 15
+    elif [ "$link_role" = follower ]; then
+        prepare_follower
+        return
     else
         find_primary
     fi

@@ -22,6 +22,7 @@ follow() {  # data directory
         "$1/postgresql.auto.conf" >"$1/postgresql.auto.conf.new"
     printf "primary_conninfo = '%s'\nprimary_slot_name = '%s'\n" "$setting" "$slot" >>"$1/postgresql.auto.conf.new"
     mv "$1/postgresql.auto.conf.new" "$1/postgresql.auto.conf"
+    if [ "$link_role" = follower ]; then spare_source "$1"; fi
     : >"$1/standby.signal"
 }
 

@@ -1,23 +1,5 @@
 # --- The clone of the primary, on the primary's disk.
 
-conninfo() {
-    printf '%s passfile=%s connect_timeout=10' "$HAOP_PRIMARY" "$(quoted "$private/passfile")"
-    HAOP_SECRETS=$private auth_options
-}
-
-base_backup() {
-    for name in passfile ca.crt; do  # under Patroni, the passfile names only localhost
-        if [ -f "$HAOP_SECRETS/$name" ]; then sed 's/^localhost:/*:/' "$HAOP_SECRETS/$name" >"$private/$name"; own "$private/$name"; fi
-    done
-    mkdir "$old"
-    own "$old"
-    progress 'copy the data'
-    as_postgres "${bin}pg_basebackup" -D "$old" -X stream -c fast -w --no-sync --no-manifest -d "$(conninfo)" \
-        2>"$private/why" || fail 'the primary cannot be cloned' "$private/why"
-    : >"$old/postgresql.conf"
-    : >"$old/postgresql.auto.conf"
-}
-
 # Follows the primary until haop has shut it down, and the clone has replayed its last record.
 follow() {
     isolate "$old"
@@ -96,6 +78,8 @@ change_ctype() {
 
 clone() {  # method, whether it is final
     base_backup
+    : >"$old/postgresql.conf"
+    : >"$old/postgresql.auto.conf"
     if [ "${2:-}" ]; then follow; fi
     isolate "$old"
     progress 'end the recovery of the clone'

@@ -83,7 +83,7 @@ class Host:
     @property
     def inside(self) -> tuple[str, ...]:
         """The prefix that runs a command on the host."""
-        return ("nsenter", f"--target={self._init_pid}", "--mount", "--net", "--pid")
+        return ("nsenter", f"--target={self._init_pid}", "--mount", "--net", "--pid", "--uts")
 
     def start(self) -> None:
         """Boot the host, and wait for its Docker daemon."""

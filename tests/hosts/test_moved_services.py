@@ -132,6 +132,8 @@ def test_containers_of_the_stack_keep_their_addresses(haop, folder):
         for arguments, active in ((["new"], new), (["--back"], old), (["new"], new)):
             done = haop("-C", "old", "move", *arguments, "--yes")
             assert done.code == 0, done.err + done.out
+            if active is old:
+                assert haop("-C", "new", "down", "--volumes", "--yes").code == 0
             serves(active)
             beats(active)
         assert haop("-C", "old", "down", "--volumes", "--yes").code == 0
@@ -143,11 +145,19 @@ def test_containers_of_the_stack_keep_their_addresses(haop, folder):
         assert "db is stopped on" in haop("-C", "new", "status").out
         assert haop("-C", "new", "up").code == 0
         serves(new)
+        stacks.docker("rm", "--force", f"{new.project.spec.name}-endpoint-db-1")
+        assert haop("-C", "new", "up").code == 0
+        serves(new)
 
         support.sql(new, support.primary_of(new), "ALTER ROLE haop_pooler NOLOGIN")
         new.runtime.stop("pooler-h1")
         new.runtime.start(new.sidecar("pooler-h1"))
         assert "pooler-refused" in haop("-C", "new", "status", "--json").out
+
+        config = new.project.root / "haop.toml"
+        config.write_text(re.sub(r"(?m)^(network|aliases) = .*", "", config.read_text()))
+        assert haop("-C", "new", "up", "--yes").code == 0
+        assert not stacks.leftovers(f"{new.project.spec.name}-endpoint")
     stacks.try_docker("network", "rm", name)
 
 

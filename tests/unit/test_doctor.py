@@ -513,6 +513,8 @@ def test_every_finding_of_status_has_its_check() -> None:
         "project/unfinished.py",
         "upgrade/unfinished.py",
         "adoption/findings.py",
+        "follow/findings.py",
+        "follow/unfinished.py",
         "model/finding.py",
         "project/losses.py",
         "cluster/access.py",

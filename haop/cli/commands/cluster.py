@@ -94,6 +94,13 @@ def up(
         ERR.print(remark, style="dim", soft_wrap=True)
     for change in render.changed_programs(cluster.project):
         ERR.print(change, style="yellow", soft_wrap=True)
+    if cluster.project.spec.follows:
+        from haop.follow import follower
+
+        if from_backup or prune:
+            raise Refused("a follower takes neither --from-backup nor --prune", hint="haop up")
+        show(cluster, follower.up(cluster, Steps()), as_json=as_json)
+        return
     origin = None
     if from_backup:
         from haop.backup.from_backup import begin

@@ -17,9 +17,10 @@ from haop.cli.options import (
     node_argument,
     open_cluster,
 )
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
+    from haop.cluster import Cluster
     from haop.engines.base import EventCallback, Promotion, Salvage
 
 _StandbyArgument = Annotated[str | None, node_argument("The same as --to.", optional=True)]
@@ -236,10 +237,13 @@ def rebuild(
       haop rebuild db2 --from-backup   if a copy of the primary would cost too much
     """
     from haop.backup.restore import plan_seed, seed_standby
-    from haop.cli.output.console import ERR, OUT, Steps, print_json
+    from haop.cli.output.console import ERR, Steps
     from haop.operations import rejoin as operation
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}", guarded=True)
+    if cluster.project.spec.follows:
+        _rebuild_follower(cluster, node, from_backup=from_backup, dry_run=dry_run, yes=yes, as_json=as_json)
+        return
     plan = operation.plan_rebuild(cluster, node)
     if from_backup:
         plan += f"; {plan_seed(cluster)}"
@@ -251,18 +255,36 @@ def rebuild(
         except KeyboardInterrupt:
             ERR.print(f"\nunless it is a standby again, {node} still has its old data: haop status", style="yellow")
             raise
+    _print_rebuild(node, plan, decision, as_json=as_json)
+
+
+def _rebuild_follower(
+    cluster: "Cluster", node: str, *, from_backup: bool, dry_run: bool, yes: bool, as_json: bool
+) -> None:
+    from haop.cli.output.console import Steps
+    from haop.follow import follower
+    from haop.project import guard_hold
+
+    if from_backup:
+        raise Refused("a follower has no backups", hint=f"haop rebuild {node}")
+    plan = follower.plan_rebuild(cluster, node)
+    if not dry_run:
+        confirm(f"{plan[0].upper()}{plan[1:]}. Continue?", assume=yes)
+        with guard_hold.hold(cluster.project, "rebuild"):
+            found = follower.up(cluster, Steps(), rebuild=True)
+        if not found.status.streams(node, from_elsewhere=True):
+            raise HaopError(f"{node} was cloned, but does not stream", hint="see why: haop status")
+    _print_rebuild(node, plan, None if dry_run else "the clone has replaced the old data, and streams", as_json=as_json)
+
+
+def _print_rebuild(node: str, plan: str, decision: str | None, *, as_json: bool) -> None:
+    from haop.cli.output.console import OUT, print_json
+
     if as_json:
-        print_json(
-            {
-                "schema": "haop.rebuild/1",
-                "done": not dry_run,
-                "node": node,
-                "plan": plan,
-                "decision": decision,
-            }
-        )
+        done = decision is not None
+        print_json({"schema": "haop.rebuild/1", "done": done, "node": node, "plan": plan, "decision": decision})
     else:
-        OUT.print(f"plan: {plan}" if dry_run else f"{node}: {decision}", soft_wrap=True)
+        OUT.print(f"plan: {plan}" if decision is None else f"{node}: {decision}", soft_wrap=True)
 
 
 def _standby(node: str | None, to: str | None) -> str | None:

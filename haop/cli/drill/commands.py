@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from haop.cli import options as cli_options
+from haop.cli.commands import follow
 from haop.cli.drill import alert, history
 from haop.cli.drill import run as drill_run
 from haop.cli.drill.run import Fault, RunOptions, runs_drills
@@ -183,5 +184,6 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
         console.OUT.print("nothing to repair: no drill or switchover was interrupted")
 
 
+app.command("follower")(follow.drill)
 history.register(app)
 alert.register(app)

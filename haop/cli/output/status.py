@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
+from datetime import UTC, datetime
 from typing import Any
 
 from rich.console import Group, RenderableType
@@ -16,6 +17,7 @@ from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, one_line, seconds, size
 from haop.operations.status import Assessment
+from haop.project.relation import Contact, Stage
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}
 HEALTH_STYLES = {Health.HEALTHY: "bold green", Health.DEGRADED: "bold yellow"}
@@ -36,7 +38,8 @@ def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
     """The cluster line, the table of nodes, the sidecars, the findings with the worst first."""
     sidecars = _sidecars(spec, assessment)
     findings = sorted(assessment.findings, key=lambda finding: list(Severity).index(finding.severity))
-    return Group(_cluster_line(spec, assessment), _nodes(spec, assessment), *sidecars, *map(finding_text, findings))
+    head = _cluster_line(spec, assessment), _nodes(spec, assessment)
+    return Group(*head, *_other_machine(assessment.contact), *sidecars, *map(finding_text, findings))
 
 
 def finding_text(finding: Finding) -> Text:
@@ -71,7 +74,30 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
             for name, sidecar in assessment.sidecars.items()
         ],
         "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
+        **({"follow": _contact_document(assessment.contact)} if assessment.contact else {}),
         "findings": findings_document(assessment.findings),
+    }
+
+
+def _other_machine(contact: Contact | None) -> Iterator[Text]:
+    verbs = {Stage.FOLLOWER: "follows", Stage.SOURCE: "followed by"}
+    if contact and contact.own.stage in verbs and not contact.own.is_ended:
+        is_known = contact.lag_bytes is not None
+        lag = f"{size(contact.lag_bytes)} and {seconds(contact.lag_seconds)} behind" if is_known else "lag unknown"
+        yield Text.assemble((f"{verbs[contact.own.stage]} {one_line(contact.peer)}: ", "bold"), lag)
+
+
+def _contact_document(contact: Contact) -> dict[str, Any]:
+    def moment(at: float | None) -> str | None:
+        return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds") if at else None
+
+    return {
+        "role": str(contact.own.stage),
+        "other_machine": contact.peer,
+        "lag_bytes": contact.lag_bytes,
+        "lag_seconds": contact.lag_seconds,
+        "last_contact": moment(contact.seen_at) if contact.theirs else None,
+        "last_commit": moment(contact.last_commit),
     }
 
 
@@ -139,11 +165,11 @@ def _nodes(spec: ClusterSpec, assessment: Assessment) -> FittedTable:
 def _row(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) -> tuple[Text | str, ...]:
     observed = assessment.status
     if not isinstance(node, Reachable):
-        return "–", Text(_state(assessment, node), "red"), "–", "–", "–", "–", _slot(spec, assessment, node)
+        return "–", Text(_state(spec, assessment, node), "red"), "–", "–", "–", "–", _slot(spec, assessment, node)
     server, sender = node.server, observed.sender(node.name)
-    state = _state(assessment, node)
+    state = _state(spec, assessment, node)
     lag = "–"
-    if server.role is Role.STANDBY:
+    if server.role is Role.STANDBY and not spec.follows:
         lag = f"{size(observed.lag_bytes(node))}, {seconds(server.lag_seconds)}"
     sync = sender.sync_state if sender else "–"
     style = "green" if state in {"running", "streaming"} else "red"
@@ -159,13 +185,13 @@ def _row(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) -> tuple[T
     )
 
 
-def _state(assessment: Assessment, node: NodeStatus) -> str:
+def _state(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) -> str:
     if node.service.intruder:
         return "fence broken"
     if isinstance(node, Reachable):
         if node.server.role is Role.PRIMARY:
             return "running"
-        return "streaming" if assessment.status.streams(node.name) else "not streaming"
+        return "streaming" if assessment.status.streams(node.name, from_elsewhere=spec.follows) else "not streaming"
     if node.service.fenced:
         return "fenced"
     return "unreachable" if node.service.state is State.RUNNING else str(node.service.state)
@@ -190,7 +216,7 @@ def _node_document(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) 
         "fenced": node.service.fenced,
         "intruder": node.service.intruder,
         "image": node.service.image,
-        "state": _state(assessment, node),
+        "state": _state(spec, assessment, node),
         "reachable": isinstance(node, Reachable),
         "sync_state": sender.sync_state if sender else None,
         "slot": asdict(slot) if slot else None,

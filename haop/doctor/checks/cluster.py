@@ -41,6 +41,8 @@ _LAG_LIMIT = "Patroni promotes no standby that lacks more WAL than patroni.maxim
 _CANDIDATE = "With durability sync, Patroni promotes only a standby that it has recorded as synchronous in etcd."
 _PLAIN_TEXT = "`docker inspect` shows environment variables to every user of Docker."
 
+_SECOND_MACHINE = "A follower is never promoted by itself: two machines cannot vote."
+_FOLLOWER = "What the follower lacks is lost with the first machine."
 _CONSUMER = "A new slot begins at the present: its consumer misses the changes in between."
 _FOLDER = "Containers mount their secrets from the project's folder: without them they cannot restart."
 _FOREIGN_DATA = (
@@ -127,6 +129,14 @@ CLUSTER: tuple[Check[Facts], ...] = (
     _check("clients-outdated", "pg_dump in the adopted service has the nodes' version", "An older one writes no dump."),
     _check("data-kept", "docker compose down --volumes was not run lately", _OWNER),
     _check("password-held", ".env has the application's password", _OWNER),
+    _check("source-silent", "the machine that takes the writes answers", _SECOND_MACHINE),
+    _check("source-no-primary", "the machine that takes the writes has a primary", _SECOND_MACHINE),
+    _check("superseded", "the other machine has not taken the writes over", _SECOND_PRIMARY),
+    _check("follower-silent", "the follower answers", _FOLLOWER),
+    _check("follower-broken", "the follower is streaming", _FOLLOWER),
+    _check("follower-lagging", "the follower does not lag", _FOLLOWER),
+    _check("follower-outdated", "the follower has the source's settings and passwords", _FOLLOWER),
+    _check("follower-ended", "the relation with the other machine has not ended", _FOLLOWER),
     _check("fenced", "no node is fenced", _SECOND_PRIMARY),
     _check("fence-broken", "no server is running on the data of a fenced node", _SECOND_PRIMARY),
     _check(

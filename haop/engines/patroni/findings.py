@@ -83,7 +83,9 @@ def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding
 
 def _unreachable_members(nodes: PatroniNodes, silent: list[str]) -> Finding:
     count = len(nodes.spec.voters)
-    is_lost = all(nodes.runtime.state(f"{VOTER}{host}").state is State.UNKNOWN for host in silent)
+    states = {nodes.runtime.state(f"{VOTER}{host}").state for host in silent}
+    is_lost = states == {State.UNKNOWN}
+    repair = "it runs, so check the network: haop doctor" if states == {State.RUNNING} else "start it: haop up"
     left = count - len(silent)
     has_majority = left > count // 2
     effect = (
@@ -95,7 +97,7 @@ def _unreachable_members(nodes: PatroniNodes, silent: list[str]) -> Finding:
         code="etcd-silent",
         severity=Severity.WARNING if has_majority else Severity.ERROR,
         message=f"etcd does not answer on {', '.join(silent)}: {effect}",
-        hint=SILENT_HOST if is_lost and has_majority else _NO_MAJORITY if is_lost else "start it: haop up",
+        hint=SILENT_HOST if is_lost and has_majority else _NO_MAJORITY if is_lost else repair,
     )
 
 

@@ -8,6 +8,7 @@ from haop.engines.base import EventCallback, Rejoining, ignore_event
 from haop.engines.nodes import await_final_record, await_replay
 from haop.engines.streaming import (
     converge,
+    follower,
     following,
     move,
     rejoin,
@@ -28,6 +29,7 @@ from haop.model.status import ClusterStatus
 from haop.project import guard_hold, losses
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.waiting import WorkProbe
 
 
 class StreamingEngine(Members):
@@ -151,6 +153,12 @@ class StreamingEngine(Members):
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         move.take_over(self, last, progress)
+
+    def start_follower(self, cloning: WorkProbe, *, rebuild: bool = False) -> None:
+        follower.start(self, cloning, rebuild=rebuild)
+
+    def promote_follower(self, *, is_lossless: bool) -> None:
+        follower.promote(self, is_lossless=is_lossless)
 
 
 class Rejoin:

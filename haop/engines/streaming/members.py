@@ -22,6 +22,7 @@ from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
 from haop.model import authentication
 from haop.model.config.sections import SERVER_ENV, layout
+from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
 from haop.model.history import History
 from haop.model.lsn import Lsn
@@ -333,7 +334,7 @@ def _secrets(
     }
     lines = [
         authentication.passfile_line(peer, user, password)
-        for peer in peers.values()
+        for peer in (*peers.values(), *([LINK_ADDRESS] if spec.has_link else ()))
         for user, password in accounts.items()
     ]
     secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": passwords.admin_password + "\n"}
@@ -349,6 +350,7 @@ def _secrets(
 
         # The endpoint adds the name of the network to that of a node.
         names = (*spec.endpoint.names, f"{node.name}.{spec.name}") if spec.endpoint else ()
+        names += (LINK_ADDRESS.host,) if spec.has_link else ()  # a follower's TLS ends here, too
         certificate, key = certificates.issue(tls, node.name, names=names)
         authority = (tls / "ca.crt").read_text(encoding="utf-8")
         secrets |= {"ca.crt": authority, "server.crt": certificate, "server.key": key}

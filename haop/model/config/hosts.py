@@ -20,7 +20,7 @@ _ENGINE = re.compile(
 )
 _VERSION = re.compile(r"3\.\d{1,3}\.\d{1,3}")
 _WATCHDOG = re.compile(r"/dev/(?:[\w-]+/)*watchdog\d*")  # Patroni writes to it: no other device
-_WITNESS = "add a small third one as a witness, which needs no node"
+_WITNESS = "add a small third one as a witness, which needs no node; or keep a copy on the second one: haop follow"
 VOTER = "etcd-"  # service prefix, followed by the host's name: an etcd member
 WATCHER = "watch-"  # likewise: releases the leader key in etcd when the primary's container exits
 PROXY = "proxy-"  # likewise: the endpoint, which routes to the primary

@@ -9,6 +9,9 @@ from haop.model.config.endpoint import ProxySpec
 from haop.model.config.table import Table
 from haop.model.service import Endpoint, Service
 
+LINK = "link"  # the sidecar of [follow]
+LINK_ADDRESS = Endpoint(f"{LINK}.replication", 5432)  # at which a follower's node reaches the other machine's primary
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SidecarContext:
@@ -50,6 +53,7 @@ class Sidecar:
     scrapes: ClassVar[bool] = False  # whether it reads the metrics of the guard
     is_guard: ClassVar[bool] = False  # the guard's feature starts, replaces and reports it
     needs_guard_service: ClassVar[bool] = False  # on one machine a guard that is a process does its work
+    runs_on_follower: ClassVar[bool] = False  # the others wait for `haop promote`
     keeps_data: ClassVar[bool] = False
     slots: ClassVar[tuple[str, ...]] = ()  # replication slots that it uses, on every node
     logs_as_node: ClassVar[bool] = False  # its log has PostgreSQL's format: `haop logs` shows it

@@ -6,7 +6,7 @@ with the key and what was expected. Nothing here reads a file.
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Self
 
@@ -45,7 +45,7 @@ from haop.model.config.sections import (
     notifies,
     parameters_from,
 )
-from haop.model.config.sidecar import Sidecar
+from haop.model.config.sidecar import LINK, Sidecar
 from haop.model.config.sizing import sizing_from
 from haop.model.config.table import SpecError, Table
 from haop.model.versions import POSTGRES_VERSIONS as POSTGRES_VERSIONS  # noqa: PLC0414 - exported
@@ -148,6 +148,35 @@ class ClusterSpec:
     pages: PagesSpec | None = None  # the application's pages that a drill requests
     hosts: HostsSpec = NO_HOSTS
     ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
+    whole: "ClusterSpec | None" = None  # of a follower: the cluster that it becomes
+
+    def as_follower(self) -> Self:
+        """What runs while the cluster follows another machine: the first node, and the sidecars that watch or serve."""
+        return replace(
+            self,
+            whole=self,
+            nodes=self.nodes[:1],
+            sidecars={name: sidecar for name, sidecar in self.sidecars.items() if sidecar.runs_on_follower},
+            durability=Durability.ASYNC,
+            sync_strict=False,
+            endpoint=self.endpoint and replace(self.endpoint, stop_with_stack=False),
+        )
+
+    @property
+    def follows(self) -> bool:
+        return self.whole is not None
+
+    @property
+    def resting(self) -> tuple[str, ...]:
+        """The nodes and sidecars of `haop.toml` that a follower does not run."""
+        if not self.whole:
+            return ()
+        sidecars = (name for name in self.whole.sidecars if name not in self.sidecars)
+        return (*(node.name for node in self.whole.nodes[1:]), *sidecars)
+
+    @property
+    def has_link(self) -> bool:
+        return LINK in self.sidecars
 
     def host_of(self, service: str) -> str:
         """The host of a service. A node names its host, sidecars share one, other services have it in their name."""
@@ -398,8 +427,12 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
         elif runtime in kind.runtimes:
             parsed = kind.from_table(top.table(table, required=False), given=given)
         elif given and table not in {PAGES, ENDPOINT, "guard"}:
-            why = f": {limits.APPLICATION.reason}; {limits.APPLICATION.instead}" if hosts_spec else ""
-            raise SpecError(kind.name, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}{why}')
+            why = (
+                f": {limits.APPLICATION.reason}; {limits.APPLICATION.instead}"
+                if hosts_spec and kind.name != LINK
+                else ""
+            )
+            raise SpecError(table, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}{why}')
         if parsed and hosts_spec and kind.per_host:
             found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in hosts_spec.machines}
         elif parsed:

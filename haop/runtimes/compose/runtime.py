@@ -21,6 +21,7 @@ from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
+from haop.model.config.sidecar import LINK, LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import (
     ENDED,
@@ -174,6 +175,7 @@ class ComposeRuntime(Runtime):
             "POSTGRES_PASSWORD_FILE": f"{_SECRETS}/superuser_password",
         }
         endpoints = {node.name: self.endpoint(node.name, peers=True) for node in self._spec.nodes}
+        endpoints |= {LINK: LINK_ADDRESS} if self._spec.has_link else {}
         return rendering.compose(self.stack.project, services(), endpoints, environment)
 
     def check(self, settings: str) -> None:
@@ -304,7 +306,7 @@ class ComposeRuntime(Runtime):
         """Orphaned containers, and orphaned volumes of nodes."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        found = orphans.find(self.stack.containers, self._spec.name) - {"cluster", *self._names()}
+        found = orphans.find(self.stack.containers, self._spec.name) - {"cluster", *self._names(), *self._spec.resting}
         return sorted(name for name in found if not bundle.is_applied_volume(name))
 
     def remove(self, name: str) -> None:
@@ -467,7 +469,8 @@ class ComposeRuntime(Runtime):
             self.stack.creator.require_nothing_outside(existing)
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
-        for name in {*self._names(), *orphans.internal(containers)} - (set() if volumes else self._spec.guests):
+        names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
+        for name in names - (set() if volumes else self._spec.guests):
             containers.remove(name)  # without the network a guest could never start again
         for network in self._networks.names[1:] if self._spec.guests and not volumes else self._networks.names:
             containers.remove_network(network)

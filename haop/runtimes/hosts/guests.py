@@ -107,7 +107,7 @@ class Guests:
         """The engine of this machine."""
         from haop.docker.containers import Containers  # noqa: PLC0415 - see above
 
-        return Containers(self._spec.name, None, guests={self._name})
+        return Containers(self._spec.name, None, guests={self._name} if self._spec.guest else set())
 
     @property
     def _name(self) -> str:

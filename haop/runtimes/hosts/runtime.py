@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 _GRACE_SECONDS = 10
 
+_SEND = "or copy it from a host that has it, with docker save and docker load"
+
 
 class HostsRuntime(Runtime):
     """Containers in the networks of their hosts: clients and peers use the same addresses."""
@@ -121,7 +123,7 @@ class HostsRuntime(Runtime):
                 stack.build(placed[stack.host.name], folder, report)
             except CommandFailed as error:
                 problem = f"{stack.host.name} cannot get an image from {node_image(self._spec)}: {error.message}"
-                raise Refused(problem, hint=f"try it there: docker pull {node_image(self._spec)}") from error
+                raise Refused(problem, hint=f"try it there: docker pull {node_image(self._spec)}; {_SEND}") from error
 
         with step(f"build the image of PostgreSQL {self._spec.postgres}") as say, tempfile.TemporaryDirectory() as name:
             for file, text in self.render(lambda: services).items():

@@ -1,0 +1,87 @@
+"""TLS between the two machines: each admits one certificate. A connection begins with a line of JSON."""
+
+import json
+import socket
+import ssl
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.model.service import Endpoint
+from haop.project import relation
+
+OWN = "own"  # the name of this machine's certificate and key
+CONNECT_SECONDS = 5.0
+LONGEST_LINE = 2**24
+
+
+def own_certificate(records: Path) -> str:
+    """This machine's certificate; it is created if it is missing."""
+    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
+
+    (folder := records / relation.FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
+    return certificates.self_signed(folder, OWN)
+
+
+def tls(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLContext:
+    """That certificate is no authority, so it is the only one that passes."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version, context.check_hostname = ssl.TLSVersion.TLSv1_3, False
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_verify_locations(cadata=peer_certificate)
+    context.load_cert_chain(records / relation.FOLDER / f"{OWN}.crt", records / relation.FOLDER / f"{OWN}.key")
+    if is_server:
+        context.num_tickets = 0
+    return context
+
+
+def ask(records: Path, peer: Endpoint | None, request: Mapping[str, Any], seconds: float = CONNECT_SECONDS) -> Any:
+    """The answer of the other machine's link.
+
+    Raises:
+        ConnectionFailed: there is none within so many seconds.
+        Refused: with its reason.
+    """
+    found = relation.read(records)
+    if not (found and found.peer_certificate):
+        raise ConnectionFailed("the relation has ended")
+    if not peer:
+        raise ConnectionFailed("haop.toml has no peer under [follow]")
+    try:
+        context = tls(records, found.peer_certificate, is_server=False)
+        with (
+            socket.create_connection((peer.host, peer.port), CONNECT_SECONDS) as plain,
+            context.wrap_socket(plain) as link,
+        ):
+            link.settimeout(seconds)
+            link.sendall(line(request))
+            with link.makefile("rb") as answer:
+                return parsed(answer.readline(LONGEST_LINE))
+    except OSError as error:
+        raise ConnectionFailed(f"{peer}: {reason(error)}") from error
+
+
+def line(document: Mapping[str, Any]) -> bytes:
+    return json.dumps(document).encode() + b"\n"
+
+
+def refusal(error: HaopError) -> dict[str, Any]:
+    return {"error": error.message, "hint": error.hint}
+
+
+def parsed(answer: bytes) -> Any:
+    """Raises `Refused` for a `refusal`, and `OSError` for a line that is cut short."""
+    if not answer.endswith(b"\n"):
+        raise ConnectionResetError("it closed the connection")
+    if "error" in (document := json.loads(answer)):
+        raise Refused(document["error"], hint=document["hint"])
+    return document
+
+
+def reason(error: OSError) -> str:
+    if isinstance(error, TimeoutError):
+        return "no answer in time"
+    if isinstance(error, ssl.SSLCertVerificationError) or "ALERT" in str(getattr(error, "reason", "")):
+        return "it has another follower or source"
+    return "it closed the connection" if isinstance(error, ssl.SSLError) else (error.strerror or str(error)).lower()

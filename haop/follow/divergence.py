@@ -1,0 +1,65 @@
+"""The commits that only a superseded cluster has: they are kept, counted, and reported on both machines."""
+
+from dataclasses import replace
+
+from haop.cluster import Cluster
+from haop.follow import jobs
+from haop.model.lsn import Lsn
+from haop.model.server import Role
+from haop.project import SALVAGE, STATE, Project, losses, relation
+from haop.project.relation import Divergence, Position, Relation, Stage
+from haop.upgrade.jobs import values
+
+
+def successor(project: Project) -> Position | None:
+    """The primary of the other machine; None until its link has reported one."""
+    theirs = (contact := relation.contact(project.records)) and contact.theirs
+    return theirs.position if theirs and theirs.stage is Stage.SOURCE else None
+
+
+def keep(cluster: Cluster, own: Relation, primary: Position) -> Divergence:
+    """Keep the WAL after the fork of that primary's timeline, and record the loss. The nodes must be fenced."""
+    project, engine = cluster.project, cluster.engine
+    roles = {node.name: role for node in project.spec.nodes if (role := engine.role_on_disk(node.name))}
+    nodes = [name for name, role in roles.items() if role is Role.PRIMARY] or [*roles]
+    parts = (each for name in nodes if (each := _diverged(cluster, name, primary)))
+    found = max(parts, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
+    engine.save_discarded_wal()
+    span = "-".join(str(Lsn(each)).replace("/", "_") for each in (found.begin, found.end))
+    for folder in (project.records / SALVAGE).glob(f"{found.node}-{found.timeline}-{span}-*"):
+        found = replace(found, kept=f"{STATE}/{SALVAGE}/{folder.name}")
+    if found.commits:
+        losses.add(project, _loss(found, found.node, own.peer, found.kept))
+    relation.update(project.records, lambda each: replace(each, divergence=found))
+    return found
+
+
+def take_report(project: Project, own: Relation) -> Divergence | None:
+    """On the promoted machine: replace the loss of unknown extent by what the other one has found, once it has."""
+    theirs = (contact := relation.contact(project.records)) and contact.theirs
+    if not (theirs and theirs.term == own.term and (found := theirs.divergence)):
+        return None
+    losses.withdraw(project, own.peer)
+    if found.commits:
+        losses.add(project, _loss(found, own.peer, "this machine", f"{found.kept} on {own.peer}"))
+    relation.update(project.records, lambda each: replace(each, awaits_divergence=False))
+    return found
+
+
+def summary(found: Divergence) -> str:
+    return {0: "no commit", 1: "1 commit"}.get(found.commits, f"{found.commits} commits")
+
+
+def _diverged(cluster: Cluster, node: str, primary: Position) -> Divergence | None:
+    environment = {"HAOP_NODE": node, "HAOP_TIMELINE": str(primary.timeline), "HAOP_HISTORY": primary.history}
+    with jobs.started(cluster, node, "diverged.sh", "diverged", environment) as job:
+        for line in values(job.until(), "diverged"):
+            timeline, begin, end, commits = line.split()
+            first, last = Lsn.parse(begin).position, Lsn.parse(end).position
+            return Divergence(commits=int(commits), node=node, timeline=int(timeline), begin=first, end=last)
+    return None
+
+
+def _loss(found: Divergence, node: str, promoted: str, kept: str) -> losses.Loss:
+    why = f"{summary(found)} had not reached {promoted} when that was promoted"
+    return losses.Loss(node=node, timeline=found.timeline, begin=found.begin, end=found.end, why=why, kept=kept)

@@ -1,0 +1,89 @@
+"""`haop follow --stop`: end the relation, from either machine."""
+
+from contextlib import suppress
+from dataclasses import asdict, replace
+
+from haop.cluster import Cluster
+from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.follow import channel
+from haop.follow.config import TABLE, link_of
+from haop.follow.exchange import INTERVAL_SECONDS
+from haop.model.config.sidecar import LINK
+from haop.model.settings import FOLLOWER
+from haop.operations import up
+from haop.postgres import replication
+from haop.project import Project, config_file, load, relation
+from haop.project.audit import audited
+from haop.project.relation import Relation, Report, Stage
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+
+def question(own: Relation) -> str:
+    """Raises `Refused` in the middle of a hand-over."""
+    if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
+        raise Refused("a hand-over is not complete", hint="complete it, or take the writes back: haop promote")
+    if own.stage is not Stage.SOURCE:
+        return f"Stop following {own.peer}? The data here stay as they are, and take no writes."
+    risk = f" {own.peer} is not fenced yet: if it starts again, it takes writes, too." if own.awaits_divergence else ""
+    return f"End the relation with {own.peer}? This machine will then have the only copy.{risk}"
+
+
+def end(cluster: Cluster, progress: Progress) -> bool:
+    """Returns whether the other machine has learnt of it. A source loses its port and its slot."""
+    project = cluster.project
+    with audited(project, "follow --stop") as outcome:
+        own = relation.update(project.records, lambda each: replace(each, is_ended=True))
+        outcome.detail = own.peer
+        with progress.step(f"tell {own.peer}"):
+            is_told = not own.peer_certificate or _tell(project, own) or _has_asked(project)
+        relation.update(project.records, lambda each: replace(each, peer_certificate=""))
+        if own.stage is Stage.SOURCE:
+            up.up(cluster, progress, declarations=False)
+    return is_told
+
+
+def remove(cluster: Cluster) -> None:
+    """On a source: remove the link, the slots, the table and the record. Safe to repeat."""
+    cluster.runtime.remove(LINK)
+    for node in cluster.engine.observe().reachable:
+        with (
+            suppress(DeadlineExceeded),
+            cluster.connected(node.name) as session,
+        ):  # `haop doctor` finds one that is left
+            wait_until(lambda: replication.drop_slot(session, FOLLOWER), deadline=15, waiting_for="the slot to be free")
+    _forget(cluster.project)
+
+
+def after_deletion(project: Project) -> None:
+    """The source must not keep WAL for a follower that is gone, and a follower must not take its source for lost."""
+    if own := relation.read(project.records):
+        _tell(project, own)
+    _forget(load(project.root))
+
+
+def _forget(project: Project) -> None:
+    config_file.write(project, config_file.without_table(config_file.read(project), TABLE))
+    relation.forget(project.records)
+
+
+def _tell(project: Project, own: Relation) -> bool:
+    link, report = link_of(project.spec), Report(stage=own.stage, term=own.term, is_ended=True)
+    with suppress(HaopError):
+        channel.ask(
+            project.records, link.peer if link else None, {"ask": "exchange", "report": asdict(report), "files": None}
+        )
+        return True
+    return False
+
+
+def _has_asked(project: Project) -> bool:
+    """A machine behind NAT learns it at its next exchange."""
+    with suppress(DeadlineExceeded):
+        return wait_until(
+            lambda: not ((own := relation.read(project.records)) and own.peer_certificate),
+            deadline=3 * INTERVAL_SECONDS,
+            pause=0.1,
+            waiting_for="the other machine",
+        )
+    return False

@@ -1,0 +1,131 @@
+"""The hooks of a second machine. Each imports what it needs: `haop status` loads this module for every cluster."""
+
+# ruff: noqa: PLC0415
+
+import os
+import threading
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+from haop.cluster import Cluster
+from haop.cluster.feature import Feature
+from haop.engines.base import EventCallback
+from haop.errors import HaopError, Refused
+from haop.model.config.sidecar import LINK
+from haop.model.finding import Finding, Severity
+from haop.model.service import State
+from haop.model.settings import FOLLOWER
+from haop.model.status import ClusterStatus
+from haop.project import CONFIG, relation
+from haop.project.relation import Stage
+from haop.project.replacement import Replacement, Task
+from haop.system.progress import Progress
+
+_HOLD_SECONDS = 5
+_DISCONNECT = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = %s"
+_NO_RELATION = f"{CONFIG} has [follow], but no other machine is paired with this one"
+_PAIR = "remove the table; haop follow on the other machine writes it"
+
+
+class FollowFeature(Feature):
+    on_follower = True
+
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
+        """Remove what is left of a relation that the other machine has ended, or whose table was removed."""
+        own = relation.read(cluster.project.records)
+        if not (own and own.stage is Stage.SOURCE and (own.is_ended or not cluster.project.spec.has_link)):
+            return False
+        from haop.follow import ending
+
+        with progress.step(f"end the relation with {own.peer}"):
+            ending.remove(cluster)
+        return True
+
+    def before_up(self, cluster: Cluster) -> None:
+        spec = cluster.project.spec
+        if spec.has_link and not relation.read(cluster.project.records):
+            raise Refused(_NO_RELATION, hint=_PAIR)
+        if spec.has_link:
+            require_guard_service(cluster)
+
+    def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        """The nodes ask the link for their role."""
+        if cluster.project.spec.has_link:
+            cluster.runtime.resume(LINK)
+            cluster.runtime.start(cluster.sidecar(LINK))
+
+    def after_replacement(
+        self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
+    ) -> Iterable[str]:
+        if task is Task.ARCHIVE and replaced.by == "promote" and "offsite" in cluster.project.spec.sidecars:
+            from haop.backup import ending
+
+            ending.begin_offsite_line(cluster)
+        return ()
+
+    def supervise(self, cluster: Cluster, until: threading.Event) -> None:
+        from haop.follow import supervision
+
+        supervision.supervise(cluster, until)
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        project = cluster.project
+        if not (own := relation.read(project.records)):
+            if project.spec.has_link:
+                yield Finding(code="follower-ended", severity=Severity.WARNING, message=_NO_RELATION, hint=_PAIR)
+            return
+        from haop.follow import configuration, findings
+
+        if cluster.runtime.state(LINK).state is State.RUNNING or own.is_ended:  # else it has a finding
+            yield from findings.findings(own, relation.contact(project.records), time.time(), status.nodes[0].name)
+        if own.stage is Stage.FOLLOWER and (changes := configuration.changes(project)):
+            yield findings.outdated(own, changes)
+        if project.spec.follows and project.spec.guests:
+            from haop.adoption.findings import findings as of_adoption
+
+            yield from (each for each in of_adoption(cluster, status) if each.code != "clients-outdated")
+
+    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
+        """What does not run on a machine that takes no writes is no problem."""
+        spec = cluster.project.spec
+        if relation.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
+            idle = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.guests}
+            return [each for each in findings if each.node not in idle and each.code != "no-primary"]
+        return [each for each in findings if not (spec.follows and each.node in spec.guests)]
+
+    @contextmanager
+    def around_planned_stop(
+        self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
+    ) -> Iterator[EventCallback]:
+        """A primary that shuts down waits until each receiver has confirmed its WAL. It must not wait for this one."""
+
+        def on_event(event: str, node: str) -> None:
+            if event == "stopping" and cluster.project.spec.has_link:
+                from haop.follow.link import HOLD
+
+                with suppress(HaopError, OSError), cluster.connected(node) as session:
+                    (path := cluster.project.records / HOLD).touch()
+                    os.utime(path, (time.time(), time.time() + _HOLD_SECONDS))
+                    session.execute(_DISCONNECT, [FOLLOWER])
+            note(event, node)
+
+        yield on_event
+
+    def after_deletion(self, cluster: Cluster) -> None:
+        if relation.stage_of(cluster.project.records):
+            from haop.follow import ending
+
+            ending.after_deletion(cluster.project)
+
+
+FEATURE = FollowFeature()
+
+
+def require_guard_service(cluster: Cluster) -> None:
+    """Raise `Refused` unless Docker starts the guard at boot: it fences a machine that returns after a promotion."""
+    project = cluster.project
+    if not project.spec.guard_is_service:
+        why = project.placement.no_service if project.spec.guard.enabled and project.spec.guard.service else None
+        hint = "remove that cause; then: haop up" if why else "set enabled and service to true under [guard]; haop up"
+        raise Refused(f"a second machine needs the guard as a service{f', but {why}' if why else ''}", hint=hint)

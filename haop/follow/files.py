@@ -1,0 +1,112 @@
+"""The files of a new follower: those of its source, with this machine's name, ports and sizes."""
+
+import platform
+import re
+import secrets
+import shutil
+import tomllib
+from collections.abc import Collection
+from dataclasses import dataclass
+from pathlib import Path
+
+from haop.adoption.copy import Copy
+from haop.adoption.rules import with_env_values
+from haop.backup.config import Archive
+from haop.features import sidecar_kinds
+from haop.follow.config import TABLE
+from haop.follow.offer import Offer
+from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
+from haop.model.config.sizing import for_machine
+from haop.model.config.spec import ClusterSpec
+from haop.model.service import Endpoint
+from haop.operations import sizing
+from haop.operations.init import free_ports
+from haop.project import CONFIG, ENV, STACK, STATE, applied, config_file, relation
+from haop.project.relation import Relation
+from haop.system import state_file
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Place:
+    """What is different on this machine."""
+
+    root: Path
+    name: str
+    source: Endpoint
+    copy: Copy | None  # of an adopted application's folder
+
+
+def specification(text: str) -> ClusterSpec:
+    return ClusterSpec.from_toml(tomllib.loads(text.removeprefix("\ufeff")), sidecar_kinds())
+
+
+def configuration(offer: Offer, place: Place) -> str:
+    """The text of `haop.toml`."""
+    text = config_file.with_table(offer.files[CONFIG], TABLE, {"port": place.source.port, "peer": str(place.source)})
+    spec = specification(text)
+    text = config_file.with_key(text, "cluster", "name", place.name)
+    if spec.compose.init_scripts:  # they run only in a new database
+        text = config_file.with_key(text, "compose", "init_scripts", None)
+    if copy := place.copy:
+        text = copy.relocated(text, spec.compose.networks)
+        text = re.sub(r"(?m)^(volume\s*=\s*)\"[^\"]*\"", lambda line: f'{line[1]}"{copy.record.taken.volume}"', text)
+    if spec.endpoint and spec.endpoint.listen not in {LOOPBACK, EVERY_ADDRESS}:  # an address of the other machine
+        text = config_file.with_key(text, "endpoint", "listen", LOOPBACK)
+    if isinstance(archive := spec.sidecars.get(Archive.name), Archive) and has_files(Path(archive.repository)):
+        text = config_file.with_key(text, Archive.name, "repository", f"{archive.repository.rstrip('/')}-follower")
+    machine = sizing.measure(spec, place.root)
+    for key, value in (for_machine(machine, len(spec.nodes)) if machine else {}).items():
+        text = config_file.with_key(text, "postgres.sizing", key, value) if key in spec.sizing else text
+    return _with_free_ports(text, spec, {place.source.port} if offer.machine == platform.node() else set())
+
+
+def write(offer: Offer, place: Place, text: str, own: Relation) -> None:
+    """Write the project. The record comes before `haop.toml`, so that the folder is never taken for a new cluster."""
+    root = place.root
+    originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
+    for name in (CONFIG, ENV):
+        (root / name).unlink(missing_ok=True)
+    for name in (STACK, STATE):  # copies of what haop has generated on the other machine
+        shutil.rmtree(root / name, ignore_errors=True)
+    files = {name: text.encode(errors="surrogateescape") for name, text in offer.files.items()}
+    for name, content in originals.items():
+        if content != files[name]:
+            state_file.replace(root / STATE / f"{name.lstrip('.')}.before-follow", content, mode=0o600)
+    files[ENV] = with_env_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
+    del files[CONFIG]
+    applied.restore(root, files)
+    relation.write(root / STATE, own)
+    if place.copy:
+        place.copy.write(root, place.name)
+    applied.restore(root, {CONFIG: text.encode()})
+
+
+def has_files(folder: Path) -> bool:
+    try:
+        return any(each.name != "lost+found" for each in folder.iterdir())
+    except FileNotFoundError:
+        return False
+    except OSError:  # a repository belongs to the servers' user
+        return True
+
+
+def _with_free_ports(text: str, spec: ClusterSpec, reserved: set[int]) -> str:
+    sidecars = [each for each in spec.sidecars.values() if each.port and not each.guest_of]
+    wanted = [*(node.port for node in spec.nodes), *(each.port for each in sidecars)]
+    chosen: dict[int, int] = {}
+    for port in wanted:
+        others = {*wanted, *chosen.values(), *(spec.endpoint.ports if spec.endpoint else ())} - {port}
+        chosen[port] = _free(port, others | reserved)
+    if [*chosen.values()] == wanted:
+        return text
+    for node in spec.nodes:
+        text = re.sub(rf"(?m)^(port\s*=\s*\"?){node.port}\b", rf"\g<1>{chosen[node.port]}", text)
+    for each in sidecars:
+        text = config_file.with_key(text, each.table or each.name, each.port_key, chosen[each.port])
+    return text
+
+
+def _free(port: int, taken: Collection[int]) -> int:
+    while (port := free_ports(1, port)) in taken:
+        port += 1
+    return port

@@ -1,0 +1,145 @@
+"""What `haop status` says of the other machine, on either of the two. Pure.
+
+The findings name no node, so that they block no switchover.
+"""
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+
+from haop.model.finding import Finding, Severity, not_examined
+from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
+from haop.model.lsn import Lsn
+from haop.model.server import version
+from haop.model.status import history_includes
+from haop.model.text import elapsed_seconds, size
+from haop.postgres.observe import forks
+from haop.project.relation import SILENT_SECONDS, Contact, Position, Relation, Report, Stage
+
+ACCEPT_LOSS = "haop promote --accept-loss"
+
+
+def findings(own: Relation, contact: Contact | None, now: float, first_node: str) -> Iterator[Finding]:
+    """Of a source or a follower; `unfinished.py` has the stages between them."""
+    follows = own.stage is Stage.FOLLOWER
+    if own.is_ended and follows:
+        message = f"this cluster no longer follows {own.peer}; {last_commit(contact)}"
+        hint = f"to follow again: {follow_command(own)}; to delete its data: haop down --volumes"
+        yield Finding(code="follower-ended", severity=Severity.WARNING, message=message, hint=hint)
+    elif own.is_ended or not (follows or own.stage is Stage.SOURCE):
+        return
+    elif not contact or abs(now - contact.at) > SILENT_SECONDS:
+        yield not_examined(own.peer, "the service link does not report; see: haop logs --node link")
+    elif contact.is_silent:
+        yield _silent_source(own, contact) if follows else _silent_follower(own, contact)
+    elif contact.theirs:
+        source, follower = (contact.theirs, contact.own) if follows else (contact.own, contact.theirs)
+        yield from _of_both(own, contact, source, follower, first_node)
+
+
+def outdated(own: Relation, changes: Sequence[str]) -> Finding:
+    return Finding(
+        code="follower-outdated",
+        severity=Severity.WARNING,
+        message=f"{own.peer} has changed settings or passwords: {', '.join(changes)}",
+        hint="take them over: haop up",
+    )
+
+
+def why_not_streaming(source: Position, follower: Position) -> str | None:
+    """Why the follower needs a new clone; None if nothing says so."""
+    if source.system != follower.system:
+        return "the source has other data since an upgrade"
+    if follower.is_streaming and follower.timeline == source.timeline:
+        return None
+    end = Lsn(max(source.lsn, follower.lsn))  # the two positions were not read at the same moment
+    if not history_includes(Lsn(follower.lsn), follower.timeline, source.timeline, end, forks(source.history)):
+        return "it has commits that the source does not have, as after a restore"
+    return "it has fallen so far behind that the source has removed WAL" if follower.lsn < source.oldest_wal else None
+
+
+def follow_command(own: Relation) -> str:
+    return "haop follow" if own.url else f"haop follow ssh://USER@{own.peer}/FOLDER"
+
+
+def last_commit(contact: Contact | None) -> str:
+    if contact and contact.last_commit:
+        return f"the last commit here is of {moment(contact.last_commit)}"
+    return "it has replayed no commit since it was cloned"
+
+
+def moment(at: float) -> str:
+    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def _silence(own: Relation, contact: Contact) -> str:
+    why = f" ({contact.problem})" if contact.problem else ""
+    return f"{own.peer} has not answered for {elapsed_seconds(contact.at - contact.seen_at)}{why}"
+
+
+def _silent_source(own: Relation, contact: Contact) -> Finding:
+    return Finding(
+        code="source-silent",
+        severity=Severity.ERROR,
+        message=f"{_silence(own, contact)}; {last_commit(contact)}",
+        hint=f"if {own.peer} is lost, make sure that it is off; then on this machine: {ACCEPT_LOSS}",
+    )
+
+
+def _silent_follower(own: Relation, contact: Contact) -> Finding:
+    is_unfenced = own.awaits_divergence and not (contact.theirs and contact.theirs.term == own.term)
+    effect = "if it starts and cannot reach this machine, it takes writes, too"
+    return Finding(
+        code="follower-silent",
+        severity=Severity.WARNING,
+        message=f"{_silence(own, contact)}; {effect if is_unfenced else 'newer commits are only on this machine'}",
+        hint=f"check {own.peer} and the network; to do without it: haop follow --stop",
+    )
+
+
+def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, first_node: str) -> Iterator[Finding]:
+    follows = own.stage is Stage.FOLLOWER
+    name, there = ("this follower", "") if follows else (f"the follower {own.peer}", f"on {own.peer}: ")
+    again = follow_command(own) if follows else "haop follow"
+
+    def broken(why: str, hint: str) -> Finding:
+        message = f"{name} receives no commits: {why}"
+        return Finding(code="follower-broken", severity=Severity.WARNING, message=message, hint=there + hint)
+
+    if follower.stage.claims_writes:
+        if follower.term == source.term:
+            hint = "stop the application; on the machine with the wrong data: haop down"
+            message = f"{own.peer} takes writes, too"
+            yield Finding(code="two-primaries", severity=Severity.ERROR, message=message, hint=hint)
+    elif follower.stage is not Stage.FOLLOWER:
+        yield broken("it is fenced", "haop follow")
+    elif not source.position:
+        yield from _no_primary(own, source) if follows else ()
+    elif source.cloned:
+        message = f"{name} is being cloned: {size(source.cloned[0])} of about {size(source.cloned[1])}"
+        yield Finding(code="follower-broken", severity=Severity.WARNING, message=message, hint="wait for it")
+    elif not follower.position:
+        yield from () if follows else [broken("its server does not answer, or has older passwords", "haop up")]
+    elif why := why_not_streaming(source.position, follower.position):
+        is_same = source.position.system == follower.position.system
+        yield broken(why, f"clone it again: {f'haop rebuild {first_node}' if is_same else again}")
+    elif not follower.position.is_streaming:
+        yield broken("it is not streaming", "haop up; see why: haop logs --level warning")
+    elif (contact.lag_bytes or 0) > LAGGING_BYTES or (contact.lag_seconds or 0) > LAGGING_SECONDS:
+        yield Finding(
+            code="follower-lagging",
+            severity=Severity.WARNING,
+            message=f"{name} is {size(contact.lag_bytes)} and {contact.lag_seconds or 0:.0f} s behind",
+            hint="look for a slow network or disk, or a long query on the follower",
+        )
+    elif source.position.version != follower.position.version:
+        message = (
+            f"{name} has PostgreSQL {version(follower.position.version)}, its source {version(source.position.version)}"
+        )
+        yield Finding(code="versions-differ", severity=Severity.INFO, message=message, hint=there + again)
+
+
+def _no_primary(own: Relation, source: Report) -> Iterator[Finding]:
+    message, hint = f"{own.peer} has no primary", f"repair it there: haop up; if that fails, here: {ACCEPT_LOSS}"
+    if source.stage is Stage.YIELDED:
+        message, hint = f"{own.peer} has stopped for a hand-over that is not complete", "complete it: haop promote"
+    yield Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint)

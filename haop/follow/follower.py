@@ -1,0 +1,172 @@
+"""`haop up` and `haop rebuild` on a follower, and `haop follow` on a former source."""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from haop.backup.config import archives
+from haop.cluster import Cluster
+from haop.cluster.feature import features
+from haop.docker import helpers
+from haop.engines import primary_setup
+from haop.engines.base import Following
+from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.follow import configuration, findings
+from haop.follow.exchange import INTERVAL_SECONDS
+from haop.model.config.spec import node_image
+from haop.model.service import State
+from haop.model.text import size
+from haop.operations import placement, render, sizing, status
+from haop.project import Project, applied, load, relation
+from haop.project.audit import audited
+from haop.project.relation import Contact
+from haop.system.progress import Progress, Work
+from haop.system.waiting import wait_until
+
+_STREAMING_SECONDS = 30.0
+
+
+def engine_of(cluster: Cluster) -> Following:
+    assert isinstance(cluster.engine, Following), "only a Compose cluster has [follow]"
+    return cluster.engine
+
+
+def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status.Assessment:
+    """Take the source's settings and passwords, start what is not running, and wait until the node streams.
+
+    Args:
+        cluster: a follower.
+        progress: reports each step.
+        rebuild: replace the node's data by a new clone, once that is complete.
+    """
+    cluster, outdated = prepare(cluster, progress)
+    project, name = cluster.project, cluster.project.spec.nodes[0].name
+    with audited(project, "rebuild" if rebuild else "up", node=name if rebuild else None):
+        stop_resting(cluster)
+        cluster.runtime.refresh([name])
+        if name in outdated or (cluster.runtime.state(name).state is State.RUNNING and _needs_restart(cluster)):
+            cluster.runtime.stop(name)
+            cluster.runtime.create({name: cluster.services()[name]}, progress.step)
+        is_clone = rebuild or cluster.engine.role_on_disk(name) is None
+        with progress.step(f"clone the source to {name}" if is_clone else f"start {name}"):
+            engine_of(cluster).start_follower(lambda: [*cloning(project)], rebuild=rebuild)
+        for service in (each for each in cluster.services().values() if each.name != name):
+            if not (service.supervises or service.is_guest):
+                cluster.runtime.start(service)
+        for feature in features(of_follower=True):
+            feature.after_up(cluster, progress)
+        with progress.step(f"wait for {name} to stream"):
+            await_contact(project, _is_settled)
+        if cluster.engine.observe().standbys:
+            primary_setup.remember(project, cluster.secrets)
+        cluster.engine.save_discarded_wal()
+        render.remember_programs(project.whole)
+    return status.observe(cluster)
+
+
+def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, list[str]]:
+    """Apply the configuration, and start the link. Returns the cluster with it, and its outdated running services."""
+    if changes := configuration.take(cluster.project):
+        with progress.step(f"take over from the source: {', '.join(changes)}"):
+            cluster = Cluster.of(load(cluster.project.root))
+    cluster = placement.for_up(cluster, progress)
+    project, runtime, hooks = cluster.project, cluster.runtime, features(of_follower=True)
+    for feature in hooks:
+        feature.before_up(cluster)
+    runtime.check(cluster.settings())
+    sizing.require_memory(project.spec)
+    render.write(project, cluster.stack())
+    applied.stage(project)
+    services = cluster.services()
+    outdated = [*runtime.create(services, progress.step)]
+    for name in (name for name in outdated if name in project.spec.sidecars and not services[name].supervises):
+        runtime.stop(name)
+        runtime.create({name: services[name]}, progress.step)
+    for feature in hooks:
+        feature.before_start(cluster, ())
+    for archive in archives(project.whole.spec.sidecars).values():  # a promotion must not wait for it
+        helpers.ensure_folder(runtime.containers(archive.name), node_image(project.spec), archive.repository)
+    return cluster, outdated
+
+
+def plan_rebuild(cluster: Cluster, node: str) -> str:
+    """The plan, in a sentence.
+
+    Raises:
+        Refused: the source does not answer, or has data of another cluster.
+    """
+    project = cluster.project
+    own, contact = relation.read(project.records), relation.contact(project.records)
+    assert own
+    cluster.require_node(node)
+    if own.is_ended or not (contact and contact.theirs and contact.theirs.position) or contact.is_silent:
+        raise Refused(f"{own.peer} has no primary that could be cloned", hint="see why: haop status")
+    if contact.own.position and contact.own.position.system != contact.theirs.position.system:
+        hint = f"get its image, too: {findings.follow_command(own)}"
+        raise Refused(f"{own.peer} has other data since an upgrade", hint=hint)
+    return f"clone {own.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept"
+
+
+def stop_resting(cluster: Cluster, *, sidecars_only: bool = False) -> None:
+    """Stop what only the cluster that takes the writes may run: two would upload backups."""
+    whole = cluster.project.whole.spec
+    for name in reversed(whole.as_follower().resting):
+        if name in whole.sidecars or not sidecars_only:
+            cluster.runtime.stop(name)
+
+
+def cloning(project: Project) -> Iterator[Work]:
+    """The progress of a base backup, as the source reports it."""
+    if (contact := relation.contact(project.records)) and contact.theirs and (cloned := contact.theirs.cloned):
+        yield Work("clone", cloned[0], f"{size(cloned[0])} of about {size(cloned[1])}")
+
+
+def await_contact(project: Project, is_enough: Callable[[Contact], bool], seconds: float = _STREAMING_SECONDS) -> None:
+    """Wait for a report of the link that is newer than this call. After the deadline the status says what is wrong."""
+    begun = time.time()
+
+    def has_come() -> bool:
+        contact = relation.contact(project.records)
+        return bool(contact and contact.at > begun and is_enough(contact))
+
+    def replay() -> Iterator[Work]:
+        contact = relation.contact(project.records)
+        if contact and contact.lag_bytes:
+            yield Work("lag", -contact.lag_bytes, size(contact.lag_bytes))
+
+    with suppress(DeadlineExceeded):
+        wait_until(has_come, deadline=seconds, pause=INTERVAL_SECONDS / 20, waiting_for="the link", progress=replay)
+
+
+def _is_settled(contact: Contact) -> bool:
+    """Whether the node streams and has caught up, or waiting cannot help."""
+    here, there = contact.own.position, contact.theirs and contact.theirs.position
+    if contact.own.is_ended or (contact.is_silent and contact.problem):
+        return True
+    if not (here and there and contact.theirs) or contact.theirs.cloned:
+        return False
+    has_caught_up = here.is_streaming and contact.lag_seconds is not None and contact.lag_seconds < INTERVAL_SECONDS
+    return has_caught_up or findings.why_not_streaming(there, here) is not None
+
+
+def _needs_restart(cluster: Cluster) -> bool:
+    with suppress(HaopError):
+        return bool(cluster.engine.pending())
+    return False
+
+
+def turn_around(cluster: Cluster, progress: Progress) -> status.Assessment:
+    """Make a superseded cluster the follower. Its node is rewound; if that is not possible, it is cloned."""
+    project = cluster.project
+    relation.update(project.records, lambda each: replace(each, stage=relation.Stage.FOLLOWER))
+    cluster, name = Cluster.of(load(project.root)), project.spec.nodes[0].name
+    if not cluster.runtime.state(name).needs_rebuild:
+        try:
+            assessment = up(cluster, progress)
+        except HaopError:
+            if not cluster.runtime.state(name).needs_rebuild:
+                raise
+        else:
+            return assessment
+    return up(Cluster.of(load(project.root)), progress, rebuild=True)

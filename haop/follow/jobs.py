@@ -1,0 +1,36 @@
+"""Runs the scripts of `templates/follow/` on the disk of a node."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+
+from haop.cluster import Cluster
+from haop.model.service import Endpoint, Job
+from haop.model.settings import FOLLOWER
+from haop.project import rendering
+from haop.upgrade.jobs import RunningJob
+
+
+@contextmanager
+def started(
+    cluster: Cluster,
+    node: str,
+    script: str,
+    step: str,
+    environment: Mapping[str, str],
+    *,
+    server: Endpoint | None = None,
+) -> Iterator[RunningJob]:
+    """Only a step that copies a `server` has a network and passwords."""
+    if server:
+        user = cluster.secrets.replication_user.replace("'", "\\'")
+        primary = f"host={server.host} port={server.port} user='{user}' application_name={FOLLOWER}"
+        environment = {**environment, "HAOP_PRIMARY": primary}
+    job = Job(
+        name=f"follow-{step}",
+        script=rendering.script(script, cluster.project.spec),
+        arguments=(step,),
+        environment=environment,
+        has_network=server is not None,
+    )
+    with closing(cluster.runtime.run_job(node, job, lambda _line: None)) as output:
+        yield RunningJob(output)

@@ -1,0 +1,187 @@
+"""The service `link`: `python -m haop.follow.link`.
+
+It has three ports. The published one takes requests of the other machine, and passes its node's sessions to the
+primary. On a follower the second one takes these sessions. The third one tells a node in which role it may start.
+"""
+
+import asyncio
+import json
+import logging
+import os
+import struct
+import time
+from collections.abc import Mapping
+from contextlib import AsyncExitStack, closing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.follow import channel, servers
+from haop.follow.config import PORT, RECORDS
+from haop.follow.exchange import INTERVAL_SECONDS, Exchange
+from haop.model.config.endpoint import EVERY_ADDRESS
+from haop.model.config.sidecar import LINK_ADDRESS
+from haop.model.service import Endpoint
+from haop.project import relation
+from haop.project.relation import Relation, Stage
+
+_LOG = logging.getLogger("haop.follow")
+GUARD_SOCKET = f"{relation.FOLDER}/guard"
+HOLD = f"{relation.FOLDER}/held"  # until its time of change, the follower's sessions are refused
+_ROLE_PORT = 5433
+_CHUNK = 2**18
+
+_Reader: TypeAlias = asyncio.StreamReader
+_Writer: TypeAlias = asyncio.StreamWriter
+
+
+class Link:
+    def __init__(self, records: Path, secrets: Path, peer: Endpoint | None, first: Relation) -> None:
+        self._records, self._peer, self._certificate = records, peer, first.peer_certificate
+        self._exchange = Exchange(records, secrets, peer, first)
+
+    async def run(self) -> None:
+        """Run until another certificate is to be admitted, or none. The process must end then, with its sessions."""
+        async with AsyncExitStack() as opened, asyncio.TaskGroup() as tasks:
+            listeners = [asyncio.start_server(self._tell_role, EVERY_ADDRESS, _ROLE_PORT)]
+            if self._certificate:
+                tls = channel.tls(self._records, self._certificate, is_server=True)
+                listeners += [
+                    asyncio.start_server(self._to_source, EVERY_ADDRESS, LINK_ADDRESS.port),
+                    asyncio.start_server(
+                        self._serve,
+                        EVERY_ADDRESS,
+                        PORT,
+                        ssl=tls,
+                        ssl_handshake_timeout=10,
+                        limit=channel.LONGEST_LINE,
+                    ),
+                ]
+            for listener in listeners:
+                opened.callback((await listener).close)
+            turns = tasks.create_task(self._take_turns())
+            while (found := relation.read(self._records)) and found.peer_certificate == self._certificate:
+                await asyncio.to_thread(self._exchange.publish)
+                await asyncio.sleep(INTERVAL_SECONDS)
+            turns.cancel()
+
+    async def _take_turns(self) -> None:
+        while True:
+            with suppress(Refused):  # the relation has ended
+                await asyncio.to_thread(self._exchange.take_turn)
+            await asyncio.sleep(INTERVAL_SECONDS)
+
+    async def _tell_role(self, reader: _Reader, writer: _Writer) -> None:
+        """Answers a login with an error, in PostgreSQL's protocol: the nodes' image may have only psql."""
+        with closing(writer), suppress(OSError, HaopError):
+            await asyncio.wait_for(reader.read(_CHUNK), channel.CONNECT_SECONDS)
+            fields = f"SFATAL\0C08004\0Mhaop: role {self._exchange.role}\0\0".encode()
+            writer.write(b"E" + struct.pack("!I", len(fields) + 4) + fields)
+            await writer.drain()
+
+    async def _to_source(self, reader: _Reader, writer: _Writer) -> None:
+        with closing(writer), suppress(OSError, HaopError):
+            if not self._peer or self._exchange.own().stage is not Stage.FOLLOWER:
+                return
+            tls = channel.tls(self._records, self._certificate, is_server=False)
+            connecting = asyncio.open_connection(self._peer.host, self._peer.port, ssl=tls, limit=_CHUNK)
+            far_reader, far_writer = await asyncio.wait_for(connecting, channel.CONNECT_SECONDS)
+            far_writer.write(channel.line({"ask": "postgres"}))
+            await _relay((reader, far_writer), (far_reader, writer))
+
+    async def _serve(self, reader: _Reader, writer: _Writer) -> None:
+        with closing(writer), suppress(OSError, ValueError, KeyError):
+            request = json.loads(await asyncio.wait_for(reader.readline(), 2 * channel.CONNECT_SECONDS))
+            try:
+                if request["ask"] == "postgres":
+                    await self._to_primary(reader, writer)
+                    return
+                answer = await self._answer(request)
+            except HaopError as error:
+                answer = channel.refusal(error)
+            writer.write(channel.line(answer))
+            await writer.drain()
+
+    async def _to_primary(self, reader: _Reader, writer: _Writer) -> None:
+        with suppress(FileNotFoundError):
+            if (self._records / HOLD).stat().st_mtime > time.time():
+                return
+        own = self._exchange.own()
+        if own.stage is Stage.SOURCE and not own.is_ended and (node := await asyncio.to_thread(self._exchange.observe)):
+            address = servers.address(node.name)
+            near_reader, near_writer = await asyncio.open_connection(address.host, address.port, limit=_CHUNK)
+            await _relay((reader, near_writer), (near_reader, writer))
+
+    async def _answer(self, request: Mapping[str, Any]) -> Mapping[str, Any]:
+        match request["ask"]:
+            case "hello":
+                return {}
+            case "exchange":
+                return await asyncio.to_thread(self._exchange.answer, request)
+            case "concede":
+                return await asyncio.to_thread(self._concede, int(request["term"]))
+            case "check" | "prepare" | "yield":
+                if request.get("must_follow"):
+                    await asyncio.to_thread(self._require_route_back)
+                return dict(await self._ask_guard(request))
+        raise Refused("the two machines have different versions of haop", hint="install the same one; then: haop up")
+
+    def _concede(self, term: int) -> Mapping[str, Any]:
+        """The other cluster takes back the writes that it has yielded: a promotion that has begun here must fail."""
+
+        def conceded(own: Relation) -> Relation:
+            return replace(own, term=max(own.term, term)) if own.stage is Stage.FOLLOWER else own
+
+        return {"stage": relation.update(self._records, conceded).stage}
+
+    def _require_route_back(self) -> None:
+        try:
+            channel.ask(self._records, self._peer, {"ask": "hello"})
+        except ConnectionFailed as error:
+            raise Refused(
+                f"it cannot reach this machine, so it could not follow it ({error.message})",
+                hint="open or forward the port under [follow] here; there, set peer under [follow], then: haop up",
+            ) from error
+
+    async def _ask_guard(self, request: Mapping[str, Any]) -> Any:
+        """Only the guard can stop and fence nodes: this container is open to the network."""
+        try:
+            reader, writer = await asyncio.open_unix_connection(self._records / GUARD_SOCKET)
+            with closing(writer):
+                writer.write(channel.line(request))
+                return channel.parsed(await reader.readline())
+        except OSError as error:
+            raise Refused("its guard does not answer", hint="there: haop up") from error
+
+
+async def _relay(*directions: tuple[_Reader, _Writer]) -> None:
+    """Copy in both directions, until one ends. What was read before is still delivered."""
+
+    async def copy(reader: _Reader, writer: _Writer) -> None:
+        with suppress(OSError):
+            while chunk := await reader.read(_CHUNK):
+                writer.write(chunk)
+                await writer.drain()
+
+    copies = [asyncio.create_task(copy(*each)) for each in directions]
+    await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+    for task, (_, writer) in zip(copies, directions, strict=True):
+        task.cancel()
+        writer.close()
+
+
+def main() -> None:
+    form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
+    logging.basicConfig(format=form, datefmt="%Y-%m-%d %H:%M:%S")
+    _LOG.setLevel(logging.INFO)
+    records, (host, _, port) = Path(RECORDS), os.environ["HAOP_PEER"].partition(":")
+    while not relation.stage_of(records):
+        time.sleep(INTERVAL_SECONDS)  # a finding says that the record is missing or damaged
+    first = relation.read(records)
+    assert first
+    asyncio.run(Link(records, Path("/run/secrets"), Endpoint(host, int(port)) if host else None, first).run())
+
+
+if __name__ == "__main__":
+    main()

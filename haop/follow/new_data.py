@@ -1,0 +1,59 @@
+"""A follower whose source was upgraded: it is cloned with the new programs, and keeps its data until then."""
+
+import tomllib
+from itertools import repeat
+from pathlib import PurePosixPath
+
+from haop.cluster import Cluster
+from haop.follow import files, follower, jobs
+from haop.follow.offer import Offer
+from haop.model.config.sections import layout
+from haop.model.config.sidecar import LINK_ADDRESS
+from haop.model.settings import FOLLOWER
+from haop.postgres import control
+from haop.project import CONFIG, config_file, load, with_document
+from haop.system.progress import Progress
+from haop.system.waiting import meanwhile
+
+
+def is_needed(cluster: Cluster, offer: Offer) -> bool:
+    """Whether the source has another version or another system identifier than the data here."""
+    spec, data = cluster.project.spec, cluster.runtime.data
+    assert data
+    if spec.postgres != files.specification(offer.files[CONFIG]).postgres:
+        return True
+    name = spec.nodes[0].name
+    content = data.read(name, control.PATH) if cluster.engine.role_on_disk(name) else None
+    return content is not None and control.parse(content).system != offer.system
+
+
+def replace_data(cluster: Cluster, offer: Offer, text: str, progress: Progress) -> Cluster:
+    """Clone beside the node, which serves reads meanwhile. `text` is a `haop.toml` that names the new image."""
+    before, root = config_file.read(cluster.project), cluster.project.root
+    cluster, _ = follower.prepare(cluster, progress)  # the passwords of the source
+    postgres, image = files.specification(offer.files[CONFIG]).postgres, files.specification(text).compose.image
+    text = config_file.with_key(config_file.read(cluster.project), "cluster", "postgres", postgres)
+    text = config_file.with_key(text, "compose", "image", image) if image else text
+    new = Cluster.of(with_document(cluster.project, tomllib.loads(text.removeprefix("\ufeff"))))
+    name, old = new.project.spec.nodes[0].name, files.specification(before)
+
+    with progress.step(f"clone the source with PostgreSQL {postgres}") as report:
+
+        def show() -> None:
+            for work in follower.cloning(cluster.project):
+                report(work.text)
+
+        cloning = jobs.started(new, name, "copy.sh", "clone", {"HAOP_SLOT": FOLLOWER}, server=LINK_ADDRESS)
+        with meanwhile(show, repeat(1.0), name="progress of the clone"), cloning as job:
+            job.until()
+    paths = layout(old.postgres, adopted=bool(old.adopted))
+    with progress.step(f"replace the data of {name}"):
+        cluster.runtime.stop(name)
+        environment = {"HAOP_OLD_DATA": str(PurePosixPath(paths.data).relative_to(paths.mount))}
+        with jobs.started(new, name, "copy.sh", "swap", environment) as job:
+            job.until()
+        config_file.write(cluster.project, text)
+        cluster.runtime.containers(name).remove(name)
+        if operations := cluster.engine.guard_operations:
+            operations.forget()
+    return Cluster.of(load(root))

@@ -1,0 +1,177 @@
+"""The source's side of `haop follow`, which the other machine runs through ssh."""
+
+import ipaddress
+import os
+import platform
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from haop import __version__
+from haop.cluster import Cluster
+from haop.docker import engine
+from haop.errors import NoPrimary, Refused
+from haop.follow import channel, stored
+from haop.follow.config import TABLE, link_of
+from haop.follow.feature import require_guard_service
+from haop.model.config.deployment import COMPOSE
+from haop.model.config.sidecar import LINK
+from haop.operations import up
+from haop.operations.init import check_config
+from haop.postgres import replication
+from haop.project import CONFIG, ENV, STATE, applied, config_file, load, relation, unfinished
+from haop.project.audit import audited
+from haop.project.relation import Relation, Stage
+from haop.runtimes.local.processes import port_holder
+from haop.system.progress import Progress
+
+_FILES = (
+    CONFIG,
+    ENV,
+    f"{ENV}.example",
+    ".gitignore",
+    f"{applied.TLS}/ca.*",
+    f"{STATE}/adopt.json",
+    f"{STATE}/*.before-haop",
+)
+_LIMIT = "SELECT current_setting('max_slot_wal_keep_size')"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Image:
+    name: str
+    id: str
+    layers: tuple[str, ...]
+    published: tuple[str, ...]  # its names in registries, with their digests
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offer:
+    """All that a follower needs of its source, but for the data."""
+
+    haop: str
+    machine: str
+    stamp: str  # tells the source's own folder from a copy
+    architecture: str
+    image: Image
+    system: str
+    bytes: int
+    wal_limit: str
+    port: int | None  # of its link, if it has one
+    follower: str | None  # the present one
+    follower_certificate: str
+    client: str | None  # the address from which it sees the other machine
+    files: Mapping[str, str] = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Admission:
+    certificate: str
+    term: int
+    files: Mapping[str, str] = field(repr=False)
+
+
+def describe(cluster: Cluster) -> Offer:
+    """Changes nothing.
+
+    Raises:
+        Refused: this cluster cannot be a source.
+        NoPrimary: it has none.
+    """
+    project = cluster.project
+    if project.spec.deployment is not COMPOSE:
+        hint = "add a host to it instead" if project.spec.hosts else "for a second machine, use a Compose cluster"
+        raise Refused(
+            f'only a cluster with runtime = "compose" can be followed, not "{project.spec.runtime}"', hint=hint
+        )
+    unfinished.require_allowed(project, "up", changing=True)
+    if (own := relation.read(project.records)) and own.stage is not Stage.SOURCE:
+        raise Refused(f"it is the follower of {own.peer}", hint="name that machine")
+    require_guard_service(cluster)
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("it has no primary", hint="start it there: haop up")
+    with cluster.connected(primary.name) as session:
+        session.answer_seconds = 60
+        size, limit = replication.total_database_bytes(session), session.execute(_LIMIT).fetchall()[0][0]
+    if limit == "-1":
+        hint = "set max_slot_wal_keep_size in its haop.toml; then there: haop up"
+        raise Refused("it would keep WAL without a limit while this machine is off", hint=hint)
+    containers, link = cluster.runtime.containers(primary.name), link_of(project.spec)
+    container = containers.inspect(primary.name) or {}
+    with engine.translate_errors("examine the image"):
+        found = containers.client.inspect_image(container["Image"])  # type: ignore[no-untyped-call]
+    layers, published = tuple(found["RootFS"]["Layers"]), tuple(found["RepoDigests"] or ())
+    is_related = own and own.peer_certificate and not own.is_ended
+    return Offer(
+        haop=__version__,
+        machine=platform.node(),
+        stamp=stamp(project.root),
+        architecture=engine.architecture(containers.client),
+        image=Image(name=container["Config"]["Image"], id=found["Id"], layers=layers, published=published),
+        system=primary.server.system_identifier,
+        bytes=size,
+        wal_limit=limit,
+        port=link.port if link else None,
+        follower=own.peer if own and is_related else None,
+        follower_certificate=own.peer_certificate if own else "",
+        client=_client(),
+        files=_files(project.root),
+    )
+
+
+def admit(
+    cluster: Cluster, progress: Progress, *, machine: str, certificate: str, port: int, peer_port: int
+) -> Admission:
+    """Open the port for that certificate alone, in place of any other. Safe to repeat.
+
+    Raises:
+        Refused: the port is in use, or `haop up` refuses.
+    """
+    project, offer = cluster.project, describe(cluster)
+    if port != offer.port and (holder := port_holder(port)):
+        raise Refused(f"port {port} is in use by {holder}", hint="choose another one: --port")
+    is_known, link = offer.follower_certificate == certificate, link_of(project.spec)
+    peer = str(link.peer) if is_known and link and link.peer else offer.client and f"{offer.client}:{peer_port}"
+    before = config_file.read(project)
+    text = config_file.with_table(before, TABLE, {"port": port, **({"peer": peer} if peer else {})})
+    check_config(text)
+    with audited(project, "follow --serve") as outcome:
+        outcome.detail = f"admitted {machine} on port {port}"
+        own = relation.read(project.records) or Relation(stage=Stage.SOURCE, peer=machine)
+        if link and (not is_known or port != offer.port):
+            cluster.runtime.remove(LINK)
+            relation.write_contact(project.records, None)
+        own_certificate = channel.own_certificate(project.records)
+        config_file.write(project, text)
+        relation.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
+        try:
+            up.up(Cluster.of(load(project.root)), progress, declarations=False)
+        except Refused:
+            if not link:
+                config_file.write(project, before)
+                relation.forget(project.records)
+            raise
+    files = _files(project.root)
+    if not is_known:
+        stored.write(project.records, stored.THEIRS, {})
+    return Admission(certificate=own_certificate, term=own.term, files={name: files[name] for name in (CONFIG, ENV)})
+
+
+def stamp(root: Path) -> str:
+    with suppress(OSError):
+        found = (root / ENV).stat()
+        return f"{found.st_ino} {found.st_ctime_ns}"
+    return ""
+
+
+def _client() -> str | None:
+    with suppress(ValueError):
+        address = ipaddress.IPv4Address(os.environ.get("SSH_CONNECTION", "").partition(" ")[0])
+        return None if address.is_loopback else str(address)
+    return None
+
+
+def _files(root: Path) -> dict[str, str]:
+    paths = (path for pattern in _FILES for path in root.glob(pattern))
+    return {str(path.relative_to(root)): path.read_bytes().decode(errors="surrogateescape") for path in paths}

@@ -1,0 +1,282 @@
+"""`haop promote`: make this cluster the one that takes the writes.
+
+If the source answers, it stops first, and its last record must arrive. Else the operator says that its machine is off,
+and it is fenced when it is heard of again. Nothing takes writes before the higher term is recorded.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from typing import Any
+
+from haop.adoption import service
+from haop.cluster import Cluster
+from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.follow import channel, configuration, findings, follower
+from haop.follow.config import link_of
+from haop.follow.findings import ACCEPT_LOSS
+from haop.model.config.sidecar import LINK
+from haop.model.lsn import Lsn
+from haop.model.service import State
+from haop.model.status import Reachable
+from haop.operations import render, status, up
+from haop.project import Project, applied, intent, load, losses, relation, replacement
+from haop.project.audit import audited
+from haop.project.relation import Contact, Relation, Stage
+from haop.system.progress import NO_PROGRESS, Progress
+
+COMMAND = "promote"
+_CHECK_SECONDS, _STOP_SECONDS = 20.0, 3600.0
+
+
+class Way(Enum):
+    PLANNED = auto()  # the source stops, and follows afterwards
+    FENCING = auto()  # the source answers, but a planned hand-over is not possible
+    ALONE = auto()  # the source does not answer
+    TAKE_BACK = auto()  # of a former source
+    RESUME = auto()  # the promotion is recorded already
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What `haop promote` will do."""
+
+    way: Way
+    peer: str
+    lines: tuple[str, ...] = ()
+    question: str = ""
+    needs_word: bool = False  # the other machine does not answer, so only the operator can know that it is off
+    term: int = 0  # as it was when the plan was made
+
+
+def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
+    """Ask the other machine; changes nothing.
+
+    Raises:
+        Refused: this cluster is no follower; or commits may be lost, and `accept_loss` is false.
+    """
+    project = cluster.project
+    if not (own := relation.read(project.records)):
+        hint = "while the primary works: haop switchover NODE; after it has failed: haop failover NODE"
+        raise Refused("this cluster follows no other machine", hint=hint)
+    if own.stage.claims_writes:
+        return Plan(Way.RESUME, own.peer)
+    if own.stage is not Stage.FOLLOWER:
+        return _plan_take_back(project, own, accept_loss=accept_loss)
+    if cluster.engine.role_on_disk(name := project.spec.nodes[0].name) is None:
+        raise Refused(f"{name} has no data: its clone is not complete", hint="complete it: haop follow")
+    try:
+        answer = _ask(project, {"ask": "check", "must_follow": not accept_loss}, _CHECK_SECONDS)
+    except ConnectionFailed as error:
+        return _plan_alone(project, own, error.message, accept_loss=accept_loss)
+    if (obstacle := _obstacle(cluster, own, answer)) and not accept_loss:
+        raise obstacle
+    lines = [f"{own.peer} stops, and then follows this machine; no commit is lost"]
+    if obstacle:
+        lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
+        lines.append(findings.last_commit(relation.contact(project.records)))
+    lines.append(f"stop the application on {own.peer}, and start it here")
+    way = Way.FENCING if accept_loss else Way.PLANNED
+    return Plan(way, own.peer, tuple(lines), f"Stop the writes on {own.peer}, and take them here?", term=own.term)
+
+
+def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
+    """Promote, and then start the whole cluster. Safe to repeat.
+
+    Raises:
+        HaopError: a step failed; its hint leads on.
+    """
+    project = cluster.project
+    if relation.stage_of(project.records) is not Stage.SOURCE:
+        with audited(project, COMMAND) as outcome:
+            if chosen.way is Way.TAKE_BACK:
+                _take_back(cluster, chosen)
+            else:
+                _promote(_with_passwords_that_work(cluster, progress), chosen, progress)
+            own = relation.read(project.records)
+            outcome.detail = f"took the writes from {chosen.peer}"
+            outcome.loss = "nothing" if own and own.is_lossless else f"the commits that only {chosen.peer} has"
+    cluster = Cluster.of(load(project.root))
+    assessment = up.up(cluster, progress, lambda _plan: True)
+    cluster = Cluster.of(load(project.root))
+    if chosen.way is Way.PLANNED:
+        with progress.step(f"wait for {chosen.peer} to follow"):
+            follower.await_contact(cluster.project, _is_followed, 60)
+        assessment = replace(status.observe(cluster), refused_writes=assessment.refused_writes)
+    return cluster, assessment
+
+
+def _ask(project: Project, request: Mapping[str, Any], seconds: float) -> Any:
+    link, own = link_of(project.spec), relation.read(project.records)
+    try:
+        return channel.ask(project.records, link.peer if link else None, request, seconds)
+    except Refused as error:
+        raise Refused(f"{own and own.peer} cannot hand over: {error.message}", hint=error.hint) from error
+
+
+def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Refused | None:
+    """Why a planned hand-over cannot begin."""
+    anyway = f"to go on without the commits that only {own.peer} has: {ACCEPT_LOSS}"
+    if not answer["primary"]:
+        refusal = Refused(f"{own.peer} has no primary", hint=f"repair it there: haop up; {anyway}")
+        return None if answer["has_yielded"] else refusal
+    node = cluster.engine.observe().nodes[0]
+    server = node.server if isinstance(node, Reachable) else None
+    if server and server.receiver == "streaming" and server.system_identifier == answer["system"]:
+        return None
+    return Refused(f"{node.name} does not stream from {own.peer}", hint=f"see why: haop status; {anyway}")
+
+
+def _plan_alone(project: Project, own: Relation, why: str, *, accept_loss: bool) -> Plan:
+    contact = relation.contact(project.records)
+    facts = [f"{own.peer} does not answer ({why})", findings.last_commit(contact)]
+    facts += [f"the last contact was at {findings.moment(contact.seen_at)}"] if contact and contact.theirs else []
+    if not accept_loss:
+        hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
+        raise Refused("; ".join(facts), hint=hint)
+    return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term)
+
+
+def _word(own: Relation) -> str:
+    return (
+        f"If {own.peer} is running, or starts again and cannot reach this machine, both take writes, and those on "
+        f"{own.peer} will be lost. Is {own.peer} off?"
+    )
+
+
+def _plan_take_back(project: Project, own: Relation, *, accept_loss: bool) -> Plan:
+    try:
+        has_conceded = _ask(project, {"ask": "concede", "term": 0}, _CHECK_SECONDS)["stage"] == Stage.FOLLOWER
+    except ConnectionFailed as error:
+        if accept_loss:
+            lines = (f"{own.peer} does not answer ({error.message})", "what was written there will be missing here")
+            return Plan(Way.TAKE_BACK, own.peer, lines, _word(own), needs_word=True)
+        hint = f"if it is lost, make sure that it is off; to go on without what was written there: {ACCEPT_LOSS}"
+        raise Refused(f"{own.peer} does not answer ({error.message}), and may take writes", hint=hint) from error
+    if not has_conceded:
+        raise Refused(f"{own.peer} takes the writes", hint="first get its commits: haop follow; then: haop promote")
+    return Plan(Way.TAKE_BACK, own.peer, (f"{own.peer} was not promoted",), "Take the writes here again?")
+
+
+def _take_back(cluster: Cluster, chosen: Plan) -> None:
+    """The term is above any that a promotion on the other machine can have taken unseen."""
+    project, own = cluster.project, relation.read(cluster.project.records)
+    assert own
+    request = {"ask": "concede", "term": own.term + 2}
+    if not chosen.needs_word and _ask(project, request, _CHECK_SECONDS)["stage"] != Stage.FOLLOWER:
+        raise Refused(f"{own.peer} was promoted meanwhile", hint="see the state: haop status")
+    if chosen.needs_word:
+        losses.add(project, losses.Loss(node=own.peer, timeline=0, begin=0, end=None, why="it did not answer"))
+    intent.begin(project, COMMAND, own.former_primary or project.spec.nodes[0].name)  # `up` reinstates the last primary
+    replacement.begin(project, COMMAND)
+    _claim(project, own.stage, own.term, Stage.SOURCE, own.term + 2, is_lossless=not chosen.needs_word)
+
+
+def _claim(project: Project, before: Stage, seen: int, stage: Stage, term: int, *, is_lossless: bool) -> None:
+    def claimed(own: Relation) -> Relation:
+        if (own.stage, own.term) != (before, seen):
+            raise Refused(f"{own.peer} has taken the writes meanwhile", hint="see the state: haop status")
+        return replace(
+            own, stage=stage, term=term, is_lossless=is_lossless, awaits_divergence=not is_lossless, divergence=None
+        )
+
+    relation.update(project.records, claimed)
+
+
+def _with_passwords_that_work(cluster: Cluster, progress: Progress) -> Cluster:
+    """Take the source's last changes. The node has the passwords that it has replayed, which may be either."""
+    try:
+        changes = configuration.take(cluster.project)
+    except Refused as error:
+        with progress.step(f"go on without the source's last settings: {error.message}"):
+            changes = [error.message]
+    newer = Cluster.of(load(cluster.project.root)) if changes else cluster
+    return cluster if newer is cluster or cluster.engine.observe().standbys else newer
+
+
+def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
+    project, engine = cluster.project, follower.engine_of(cluster)
+    if chosen.way in {Way.PLANNED, Way.FENCING}:
+        with suppress(HaopError):  # `up` reports it; before, so that it adds nothing to the outage
+            service.start(cluster, progress)
+        is_lossless = _stop_source(cluster, chosen, progress)
+        _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=is_lossless)
+    elif chosen.way is Way.ALONE:
+        _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=False)
+    own = relation.read(project.records)
+    assert own
+    with progress.step(f"promote {project.spec.nodes[0].name}"):
+        if cluster.runtime.state(LINK).state is not State.RUNNING:  # the node asks it for its role
+            cluster.runtime.start(cluster.sidecar(LINK))
+        engine.promote_follower(is_lossless=own.is_lossless)
+    with suppress(HaopError):
+        service.start(cluster, progress)
+    if own.awaits_divergence and (primary := cluster.engine.observe().primary):
+        fork = primary.server.forks[-1] if primary.server.forks else None
+        timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
+        why = "this machine was promoted without it"
+        losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
+    _become_source(Cluster.of(load(project.root).whole))
+
+
+def _stop_source(cluster: Cluster, chosen: Plan, progress: Progress) -> bool:
+    """Returns whether the node has the source's last record."""
+    project, engine, is_planned = cluster.project, follower.engine_of(cluster), chosen.way is Way.PLANNED
+    with progress.step(f"checkpoint on {chosen.peer}; catch up"):
+        try:
+            answer = _ask(project, {"ask": "prepare", "must_follow": is_planned}, _STOP_SECONDS)
+            if answer["primary"] and cluster.engine.observe().streams(project.spec.nodes[0].name, from_elsewhere=True):
+                engine.await_final_record(Lsn.parse(answer["lsn"]))
+                cluster.engine.await_replay(Lsn.parse(answer["lsn"]))
+        except ConnectionFailed as error:
+            raise HaopError(f"{chosen.peer} has stopped answering: {error}", hint="repeat the command") from error
+    ways_out = f"take the writes back on {chosen.peer}: haop promote; or go on here: {ACCEPT_LOSS}"
+    with progress.step(f"stop and fence {chosen.peer}"):
+        try:
+            ended = _ask(project, {"ask": "yield", "must_follow": is_planned}, _STOP_SECONDS)
+        except ConnectionFailed as error:
+            raise HaopError(f"{chosen.peer} has stopped answering: {error}", hint="repeat the command") from error
+        if _has_last_record(cluster, ended, wait=is_planned or bool(answer["primary"])):
+            return True
+        if is_planned:
+            raise HaopError(f"{chosen.peer} has stopped, but its last commits may not have arrived", hint=ways_out)
+    return False
+
+
+def _has_last_record(cluster: Cluster, ended: Mapping[str, Any], *, wait: bool) -> bool:
+    """A position proves nothing on another timeline."""
+    standbys = cluster.engine.observe().standbys
+    if not (ended["last"] and standbys):
+        return False
+    server, last = standbys[0].server, Lsn.parse(ended["last"])
+    if (server.system_identifier, server.timeline) != (ended["system"], ended["timeline"]):
+        return False
+    with suppress(HaopError):
+        if wait or server.wal_end > last:
+            follower.engine_of(cluster).await_final_record(last)
+            return True
+    return False
+
+
+def _become_source(whole: Cluster) -> None:
+    """Record what `haop up` must do. The other nodes may have data from an earlier time as the source."""
+    project, runtime = whole.project, whole.runtime
+    assert runtime.data
+    for node in project.spec.nodes[1:]:
+        if runtime.state(node.name).state is not State.ABSENT:
+            if not runtime.containers(node.name).inspect(node.name):
+                render.write(project, whole.stack())
+                applied.stage(project)
+                runtime.create({node.name: whole.services()[node.name]}, NO_PROGRESS.step)
+            runtime.data.fence(node.name)
+            runtime.data.readmit(node.name, rebuild=True)
+    replacement.begin(project, COMMAND)
+    relation.update(
+        project.records, lambda own: replace(own, stage=Stage.SOURCE) if own.stage is Stage.PROMOTING else own
+    )
+
+
+def _is_followed(contact: Contact) -> bool:
+    theirs = contact.theirs
+    return bool(theirs and theirs.stage is Stage.FOLLOWER and theirs.position and theirs.position.is_streaming)

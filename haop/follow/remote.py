@@ -1,0 +1,115 @@
+"""Runs haop and Docker on the source's machine, through ssh. Only the set-up needs it."""
+
+import json
+import os
+import re
+import shlex
+import socket
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Self
+
+from haop.errors import CommandFailed, HostUnreachable, Refused
+from haop.system.programs import run, stream, watch
+
+_URL = re.compile(r"ssh://(?P<login>(?:\w[\w.-]*@)?[A-Za-z0-9][\w.-]*)(?::(?P<port>\d{1,5}))?(?P<path>/[^\0\n]*)")
+_OPTIONS = ("-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ControlPath=none")
+# A command of ssh has no login's PATH. pipx installs into the second folder; the third is where haop is here.
+_HAOP = 'PATH=$PATH:$HOME/.local/bin:$0; exec haop "$@"'
+_PASSED_ENV = ("HOME", "SSH_AUTH_SOCK", "DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
+
+
+@dataclass(frozen=True, slots=True)
+class Remote:
+    """The folder of a cluster on another machine."""
+
+    url: str
+    login: str
+    port: str | None
+    folder: str  # relative: to the user's home
+
+    @classmethod
+    def parse(cls, url: str) -> Self:
+        """Raises `Refused` for anything but ssh://[USER@]HOST[:PORT]/FOLDER.
+
+        >>> Remote.parse("ssh://ops@first:2222/~/shop")
+        Remote(url='ssh://ops@first:2222/~/shop', login='ops@first', port='2222', folder='./shop')
+        """
+        if not (found := _URL.fullmatch(url)) or not 0 < int(found["port"] or 22) < 2**16:
+            hint = "name the user, the first machine and the folder there: haop follow ssh://ops@first/srv/shop"
+            raise Refused("the source is not of the form ssh://USER@HOST/FOLDER", hint=hint)  # it may have a password
+        return cls(url, found["login"], found["port"], re.sub(r"^/~(?=/|$)", ".", found["path"]))
+
+    @property
+    def host(self) -> str:
+        return self.login.rpartition("@")[2]
+
+    def address(self) -> str:
+        """The name or address at which a container reaches that machine. It knows neither ssh's aliases nor /etc/hosts.
+
+        Raises:
+            Refused: it has no IPv4 address, or is this machine's loopback interface.
+        """
+        settings = run(("ssh", "-G", *self._target), environment=_environment()).stdout
+        name = next((line.split()[1] for line in settings.splitlines() if line.startswith("hostname ")), self.host)
+        try:
+            address = socket.gethostbyname(name)
+        except OSError as error:
+            hint = "the follower needs a direct route to it; name it by an IPv4 address"
+            raise Refused(f"{name} has no IPv4 address that this machine knows", hint=hint) from error
+        if address.startswith("127."):
+            raise Refused(f"{name} is this machine", hint="run haop follow on the second machine")
+        with suppress(OSError):
+            if "." in name and name not in Path("/etc/hosts").read_text(encoding="utf-8").split():
+                return name
+        return address
+
+    def ask(self, request: Mapping[str, Any], report: Callable[[str], None]) -> Any:
+        """Run `haop follow --serve` there; its answer has secrets, its arguments have none.
+
+        Raises:
+            Refused: haop there has refused, or is missing.
+            HostUnreachable: ssh has failed.
+        """
+        arguments = ("-C", self.folder, "follow", "--json", "--serve", json.dumps(request))
+        command = shlex.join(("sh", "-lc", _HAOP, str(Path(sys.executable).parent), *arguments))
+        output = b""
+        try:
+            for chunk in stream(("ssh", *_OPTIONS, *self._target, command), report, environment=_environment()):
+                output += chunk
+        except CommandFailed as error:
+            raise self._explained(error, output) from error
+        return json.loads(output.splitlines()[-1])  # a login script may have printed something
+
+    def fetch_image(self, image: str, report: Callable[[str], None]) -> None:
+        """Copy an image to this machine's Docker.
+
+        Raises:
+            CommandFailed: with the last lines of its output.
+        """
+        save = shlex.join(("ssh", *_OPTIONS, *self._target, shlex.join(("sh", "-lc", 'docker save "$0"', image))))
+        watch(("sh", "-c", f"{save} | docker load"), report, environment=_environment())
+
+    @property
+    def _target(self) -> tuple[str, ...]:
+        return (*(("-p", self.port) if self.port else ()), "--", self.login)
+
+    def _explained(self, error: CommandFailed, output: bytes) -> Exception:
+        with suppress(IndexError, KeyError, ValueError):
+            document = json.loads(output.splitlines()[-1])
+            if "No such command" in document["error"]:
+                return Refused(f"haop on {self.host} is too old", hint="install the same version on both machines")
+            kind = Refused if document["exit_code"] in {2, 4} else CommandFailed
+            return kind(f"{self.host}: {document['error']}", hint=document["hint"])
+        reason = error.message.partition(": ")[2]
+        if "exit code 127" in error.message:
+            return Refused(f"haop is not installed for {self.login}", hint="put it on the PATH of that user's login")
+        hint = f"this must work without a question: {shlex.join(('ssh', *self._target[:-2], self.login, 'true'))}"
+        return HostUnreachable(f"ssh to {self.host} has failed: {reason}", hint=hint)
+
+
+def _environment() -> dict[str, str]:
+    return {name: os.environ[name] for name in _PASSED_ENV if name in os.environ}

@@ -1,0 +1,119 @@
+"""The link's sessions on the nodes of its own machine: their positions, and the follower's slot."""
+
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Any
+
+import psycopg
+from psycopg.rows import dict_row
+
+from haop.model.lsn import Lsn
+from haop.model.service import Endpoint
+from haop.model.settings import FOLLOWER
+from haop.postgres import replication
+from haop.postgres.connection import BoundedConnection, Login, open_connection, query
+from haop.project.relation import Position, Relation, Stage
+
+_DROP_OTHERS = (
+    "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active AND plugin IS NULL"
+)
+_ADVANCE = """
+SELECT pg_replication_slot_advance(slot_name, %(to)s::pg_lsn) FROM pg_replication_slots
+WHERE slot_name = %(slot)s AND restart_lsn < least(%(to)s::pg_lsn, pg_last_wal_replay_lsn())
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Node:
+    """A node that has answered."""
+
+    name: str
+    is_primary: bool
+    position: Position
+    last_commit: float | None
+    has_slot: bool
+    slot_lsn: str | None  # None: it has no slot, or a lost one
+    cloned: tuple[int, int] | None
+
+
+def address(name: str) -> Endpoint:
+    return Endpoint(f"{name}.replication", 5432)
+
+
+class Servers:
+    """Keeps a session on each node."""
+
+    def __init__(self) -> None:
+        self._sessions: dict[str, BoundedConnection] = {}
+        self._pool = ThreadPoolExecutor(thread_name_prefix="node")
+        self._lock = threading.Lock()
+
+    def observe(self, names: Sequence[str], login: Login, own: Relation) -> Node | None:
+        """The primary, or the node of a follower; None if it does not answer. Also brings the slots into order."""
+        with self._lock:
+            asked = names[:1] if own.stage.has_one_node else names if own.stage is Stage.SOURCE else ()
+            nodes = [*filter(None, self._pool.map(lambda name: self._ask(name, login), asked))]
+            if own.stage is not Stage.SOURCE:
+                for node in nodes if own.stage is Stage.FOLLOWER else ():
+                    with self._session(node.name) as session:  # of its time as primary; they would retain WAL for ever
+                        session.execute(_DROP_OTHERS)
+                return next(iter(nodes), None)
+            primaries = (node for node in nodes if node.is_primary)
+            primary = max(primaries, key=lambda node: node.position.timeline, default=None)
+            for node in nodes:
+                with self._session(node.name) as session:
+                    _tend_slot(session, node, primary, is_ended=own.is_ended)
+            return primary
+
+    def _ask(self, name: str, login: Login) -> Node | None:
+        if name not in self._sessions:
+            with suppress(psycopg.Error):
+                self._sessions[name] = open_connection(address(name), login, name="haop link")
+        if name in self._sessions:
+            with self._session(name) as session, session.cursor(row_factory=dict_row) as cursor:
+                row = cursor.execute(query("node")).fetchall()[0]
+                return _node(name, row | cursor.execute(query("follow/link"), {"follower": FOLLOWER}).fetchall()[0])
+        return None
+
+    @contextmanager
+    def _session(self, name: str) -> Iterator[BoundedConnection]:
+        """After an error the next observation connects again."""
+        try:
+            yield self._sessions[name]
+        except psycopg.Error:
+            self._sessions.pop(name).close()
+
+
+def _node(name: str, row: Mapping[str, Any]) -> Node:
+    position = Position(
+        system=row["system_identifier"],
+        version=row["version_num"],
+        timeline=row["timeline"],
+        lsn=Lsn.parse(row["lsn"] or "0/0").position,
+        history=row["history"] or "",
+        oldest_wal=Lsn.parse(row["oldest_wal"] or "0/0").position,
+        is_streaming=row["receiver"] == "streaming",
+    )
+    return Node(
+        name=name,
+        is_primary=row["role"] == "primary",
+        position=position,
+        last_commit=row["last_commit"],
+        has_slot=row["has_slot"],
+        slot_lsn=row["slot_lsn"],
+        cloned=(row["cloned"][0], row["cloned"][1]) if row["cloned"] else None,
+    )
+
+
+def _tend_slot(session: BoundedConnection, node: Node, primary: Node | None, *, is_ended: bool) -> None:
+    """Standbys have a copy, so that a failover keeps the WAL of a follower that is off. A lost slot retains nothing."""
+    wanted = primary.slot_lsn if primary and node is not primary else None
+    if node.has_slot and (is_ended or (wanted and not node.slot_lsn)):
+        replication.drop_slots(session, [FOLLOWER])
+    elif not (is_ended or node.has_slot):
+        replication.ensure_slots(session, [FOLLOWER])
+    elif wanted and wanted != node.slot_lsn:
+        session.execute(_ADVANCE, {"slot": FOLLOWER, "to": wanted})

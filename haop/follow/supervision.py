@@ -1,0 +1,171 @@
+"""The guard's part: it stops the cluster for a hand-over, fences a superseded one, and makes a former source follow."""
+
+import json
+import logging
+import socket
+import threading
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from dataclasses import replace
+from typing import Any
+
+from haop.cluster import Cluster
+from haop.engines import work
+from haop.errors import HaopError, Refused
+from haop.follow import channel, divergence
+from haop.follow.follower import engine_of, stop_resting
+from haop.follow.link import GUARD_SOCKET
+from haop.model.service import State
+from haop.postgres import control
+from haop.project import guard_hold, locks, relation, unfinished
+from haop.project.audit import audited, record
+from haop.project.relation import Divergence, Relation, Stage
+from haop.system.progress import NO_PROGRESS, Progress
+
+_LOG = logging.getLogger("haop.guard")
+_PAUSE_SECONDS, _ACTION_SECONDS = 0.5, 10.0
+
+
+def supervise(cluster: Cluster, until: threading.Event) -> None:
+    """Run until the event is set; set it if the cluster has another role than that with which the guard started."""
+    project, settled = cluster.project, None
+    (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
+    with closing(socket.socket(socket.AF_UNIX)) as listener:
+        listener.bind(str(path))
+        listener.listen()
+        listener.settimeout(_PAUSE_SECONDS)
+        while not until.is_set() and (own := relation.read(project.records)):
+            if own != settled and _settle(cluster, own):
+                settled = own
+            if own.stage.has_one_node != project.spec.follows:
+                _LOG.info("the cluster has another role: the guard restarts")
+                until.set()
+            with suppress(TimeoutError):
+                _serve(cluster, listener.accept()[0])
+    until.wait()
+
+
+def fence(cluster: Cluster) -> list[str]:
+    """Fence all nodes, and stop the services that write backups or serve clients. Returns the nodes that were not."""
+    runtime = cluster.runtime
+    assert runtime.data
+    states = {node.name: runtime.state(node.name) for node in cluster.project.spec.nodes}
+    due = [name for name, found in states.items() if found.state is not State.ABSENT]
+    due = [name for name in due if not states[name].fenced or states[name].state is not State.STOPPED]
+    for name in due:
+        runtime.data.fence(name)
+    stop_resting(cluster, sidecars_only=True)
+    return due
+
+
+def settle_superseded(cluster: Cluster, progress: Progress) -> Divergence | None:
+    """For a command: do what the guard has not done yet. Returns what only this cluster has; None if it is not fenced.
+
+    Raises:
+        Refused: the other machine has not reported its primary, without which that cannot be found.
+    """
+    project, own = cluster.project, relation.read(cluster.project.records)
+    if not own or own.stage is not Stage.SUPERSEDED:
+        return None
+    fence(cluster)
+    if own.divergence or own.is_ended:  # then the rewind keeps the WAL
+        return own.divergence
+    if not (primary := divergence.successor(project)):
+        raise Refused(f"{own.peer} has no primary yet", hint="see its state there: haop status")
+    with progress.step("keep the WAL that only this machine has"):
+        return divergence.keep(cluster, own, primary)
+
+
+def _settle(cluster: Cluster, own: Relation) -> bool:
+    """Do what the stage asks for. Returns whether nothing is left."""
+    project = cluster.project
+    if own.stage is Stage.SOURCE and own.awaits_divergence:
+        if found := divergence.take_report(project, own):
+            record(project, "guard returned", f"{own.peer} is fenced; {divergence.summary(found)} had not arrived here")
+        return False
+    if own.stage is Stage.SUPERSEDED:
+        if fenced := fence(cluster):  # without the lock: no command may delay it
+            record(project, "guard superseded", f"{own.peer} was promoted; fenced {', '.join(fenced)}")
+        if not own.divergence and not project.spec.follows and (primary := divergence.successor(project)):
+            with guard_hold.guard_may_act(project) as allowed:
+                if allowed and relation.read(project.records) == own:
+                    divergence.keep(cluster, own, primary)
+        return own.divergence is not None
+    if own.stage in {Stage.YIELDED, Stage.FOLLOWER}:
+        with guard_hold.guard_may_act(project) as allowed:
+            if allowed and relation.read(project.records) == own:
+                (_follow if own.stage is Stage.FOLLOWER else fence)(cluster)
+            return allowed
+    return True
+
+
+def _follow(cluster: Cluster) -> None:
+    """After a planned hand-over the first node follows by itself."""
+    runtime, name = cluster.runtime, cluster.project.spec.nodes[0].name
+    assert runtime.data
+    stop_resting(cluster)
+    found = runtime.state(name)
+    if found.fenced and found.state is State.STOPPED and not (found.needs_rebuild or runtime.data.rebuilding(name)):
+        runtime.data.readmit(name)
+        runtime.start(cluster.services()[name])
+        record(cluster.project, "guard follow", f"started {name} as a standby of the other machine", node=name)
+
+
+def _serve(cluster: Cluster, connection: socket.socket) -> None:
+    with connection, connection.makefile("rb") as stream, suppress(OSError, ValueError):
+        connection.settimeout(_ACTION_SECONDS)
+        request = json.loads(stream.readline(channel.LONGEST_LINE))
+        try:
+            answer = _answer(cluster, request)
+        except HaopError as error:
+            answer = channel.refusal(error)
+        connection.sendall(channel.line(answer))
+
+
+def _answer(cluster: Cluster, request: Mapping[str, Any]) -> Mapping[str, Any]:
+    project, own = cluster.project, relation.read(cluster.project.records)
+    if not own or own.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
+        raise Refused("it does not take the writes", hint="see its state there: haop status")
+    if running := locks.command(project):
+        raise Refused(f"haop {running.get('command')} is running there", hint="wait for its end")
+    unfinished.require_allowed(project, "promote", changing=True)
+    if request["ask"] == "yield":
+        with guard_hold.acting(project, _ACTION_SECONDS):
+            return _yield(cluster, own, accept_loss=not request["must_follow"])
+    if not (primary := cluster.engine.observe().primary):
+        return {"primary": None, "has_yielded": own.stage is Stage.YIELDED}
+    lsn = (
+        work.prepare_hand_over(cluster.runtime, primary.name, cluster.accounts.admin)
+        if request["ask"] == "prepare"
+        else None
+    )
+    server = primary.server
+    return {"primary": primary.name, "timeline": server.timeline, "system": server.system_identifier, "lsn": str(lsn)}
+
+
+def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[str, Any]:
+    """Stop for good. Returns the last record, if the primary has shut down cleanly. Safe to repeat."""
+    project, runtime = cluster.project, cluster.runtime
+    assert runtime.data
+    primary = cluster.engine.observe().primary
+    if not (primary or accept_loss or before.stage is Stage.YIELDED):
+        raise Refused("it has no primary", hint="repair it there: haop up; or here: haop promote --accept-loss")
+
+    def yielded(own: Relation) -> Relation:
+        if own.stage is not Stage.SOURCE:
+            return own
+        return replace(own, stage=Stage.YIELDED, former_primary=primary.name if primary else None)
+
+    with audited(project, "guard hand-over") as outcome:
+        outcome.detail = f"stopped for haop promote on {before.peer}"
+        former = relation.update(project.records, yielded).former_primary
+        if primary:
+            with suppress(HaopError):  # the control file says how it has ended
+                engine_of(cluster).retire(NO_PROGRESS)
+        for node in project.spec.nodes:  # also after a kill of the guard
+            if (found := runtime.state(node.name)).state is not State.ABSENT and not found.fenced:
+                runtime.data.fence(node.name)
+    ended = control.parse(runtime.data.read(former, control.PATH) or b"") if former else None
+    if not (ended and ended.clean):
+        return {"last": None}
+    return {"last": str(ended.checkpoint), "timeline": ended.timeline, "system": ended.system}

@@ -1,0 +1,26 @@
+"""The stages between source and follower, in which only `haop follow` and `haop promote` change the cluster."""
+
+from collections.abc import Iterator
+
+from haop.model.finding import Finding, Severity
+from haop.project import Project, locks, relation
+from haop.project.relation import Stage
+from haop.project.unfinished import Unfinished, in_progress, interrupted
+
+_OWN = frozenset({"follow", "promote"})
+
+
+def unfinished(project: Project) -> Iterator[Unfinished]:
+    if not (own := relation.read(project.records)):
+        return
+    if own.stage is Stage.PROMOTING:
+        found = interrupted("interrupted: haop promote", "complete it: haop promote")
+        yield Unfinished(in_progress("haop promote").finding if locks.command(project) else found, _OWN)
+    elif own.stage is Stage.YIELDED:
+        message = f"this cluster has stopped for a hand-over to {own.peer}, which is not complete"
+        hint = f"complete it on {own.peer}: haop promote; or take the writes back here: haop promote"
+        yield Unfinished(Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint), _OWN)
+    elif own.stage is Stage.SUPERSEDED:
+        message = f"{own.peer} was promoted, and takes the writes; this cluster is fenced"
+        hint = f"stop the application here; then make this cluster the follower of {own.peer}: haop follow"
+        yield Unfinished(Finding(code="superseded", severity=Severity.ERROR, message=message, hint=hint), _OWN)

@@ -1,0 +1,190 @@
+"""The relation with a cluster on another machine: which of the two takes the writes, and how far the other is behind.
+
+The role is a record, and not a key of `haop.toml`: a machine loses it without a command. The functions take the folder
+of the project's records, because the service `link` has nothing else.
+"""
+
+import fcntl
+import json
+import os
+import shutil
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from pathlib import Path
+
+from haop.project.record_file import Damaged, RecordFile
+from haop.system import state_file
+
+FOLDER = "link"  # among the records
+SILENT_SECONDS = 20.0
+BOOT_SECONDS = (
+    15  # for which a source waits for its follower before it starts; templates/node/follower.sh has twice that
+)
+_CONTACT = "contact.json"
+
+
+class Stage(StrEnum):
+    """What a cluster is to the other one."""
+
+    SOURCE = "source"  # it takes the writes
+    FOLLOWER = "follower"
+    PROMOTING = "promoting"  # a follower whose `haop promote` is recorded, but not complete
+    YIELDED = "yielded"  # a source that has stopped for a planned hand-over
+    SUPERSEDED = "superseded"  # a source that has learnt of a promotion on the other machine
+
+    @property
+    def claims_writes(self) -> bool:
+        return self in {Stage.SOURCE, Stage.PROMOTING}
+
+    @property
+    def has_one_node(self) -> bool:
+        return self in {Stage.FOLLOWER, Stage.PROMOTING}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Divergence:
+    """The WAL that only a superseded cluster has."""
+
+    commits: int
+    node: str = ""
+    timeline: int = 0
+    begin: int = 0
+    end: int = 0
+    kept: str = ""  # its folder, in the project
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Relation:
+    """The lasting record."""
+
+    stage: Stage
+    peer: str  # the name of the other machine
+    peer_certificate: str = ""  # the only one that is admitted; empty: none
+    term: int = 0  # raised by each `haop promote`; the cluster with the lower one is fenced
+    url: str | None = None  # that `haop follow` was given
+    is_ended: bool = False
+    is_lossless: bool = False  # the promotion of this term had the other cluster's last record
+    former_primary: str | None = None  # of a cluster that has yielded
+    divergence: Divergence | None = None
+    awaits_divergence: bool = False  # this cluster was promoted without the other one, which has not reported since
+    proved_at: float | None = None  # when `haop drill follower` has last passed here
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Position:
+    """The primary of a source, or the node of a follower."""
+
+    system: str
+    version: int
+    timeline: int
+    lsn: int  # written, or replayed
+    history: str = ""  # the file of that timeline
+    oldest_wal: int = 0  # of a primary
+    is_streaming: bool = False  # of a follower
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """What one machine tells the other."""
+
+    stage: Stage
+    term: int
+    is_ended: bool = False
+    is_lossless: bool = False
+    position: Position | None = None  # None: that server does not answer
+    cloned: tuple[int, int] | None = None  # bytes that a source has sent of a base backup, and their estimated total
+    configuration: str = ""  # a digest of its haop.toml and .env
+    known_configuration: str = ""  # that of the other machine's, as it has received them
+    divergence: Divergence | None = None
+    proved_at: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Contact:
+    """What the service `link` knows. Times are seconds since 1970, by this machine's clock."""
+
+    at: float
+    peer: str
+    own: Report
+    theirs: Report | None = None
+    seen_at: float  # the last contact; without one, when the wait for it began
+    problem: str | None = None  # why the last attempt failed
+    is_decided: bool = False  # the wait at boot is over
+    lag_bytes: int | None = None
+    lag_seconds: float | None = None
+    last_commit: float | None = None  # that this follower has replayed, by the source's clock
+
+    @property
+    def is_silent(self) -> bool:
+        return self.at - self.seen_at > SILENT_SECONDS
+
+
+def read(records: Path) -> Relation | None:
+    """The relation; None if there is none.
+
+    Raises:
+        Damaged: the record cannot be read.
+    """
+    return _file(records).read()
+
+
+def stage_of(records: Path) -> Stage | None:
+    """None also if the record cannot be read; a finding reports that."""
+    with suppress(Damaged, OSError):
+        return found.stage if (found := read(records)) else None
+    return None
+
+
+def follower_of(records: Path) -> str | None:
+    """The name of the machine that follows this cluster, for the plan of a command that replaces its data."""
+    found = read(records)
+    return found.peer if found and found.stage is Stage.SOURCE and not found.is_ended else None
+
+
+def write(records: Path, relation: Relation) -> None:
+    (records / FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
+    update(records, lambda _: relation, absent=relation)
+
+
+def update(records: Path, change: Callable[[Relation], Relation], *, absent: Relation | None = None) -> Relation:
+    """Change the record, durably and in one step: commands, the guard and the link all do. Returns the result.
+
+    Raises:
+        FileNotFoundError: there is no relation.
+    """
+    descriptor = os.open(records / FOLDER, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        if not (before := absent or read(records)):
+            raise FileNotFoundError(_file(records).path)
+        if (after := change(before)) != before or absent:
+            _file(records).write(after)
+        return after
+    finally:
+        os.close(descriptor)
+
+
+def forget(records: Path) -> None:
+    """Remove the relation, with this machine's key."""
+    shutil.rmtree(records / FOLDER)
+
+
+def contact(records: Path) -> Contact | None:
+    """None if the link has not written one that can be read."""
+    with suppress(Damaged, OSError):
+        return RecordFile(records / FOLDER / _CONTACT, Contact).read()
+    return None
+
+
+def write_contact(records: Path, known: Contact | None) -> None:
+    if known:
+        state_file.replace(records / FOLDER / _CONTACT, json.dumps(asdict(known)), durable=False)
+    else:
+        (records / FOLDER / _CONTACT).unlink(missing_ok=True)
+
+
+def _file(records: Path) -> RecordFile[Relation]:
+    hint = "make sure that only one machine takes writes; delete the file; then on the other one: haop follow"
+    return RecordFile(records / FOLDER / "relation.json", Relation, hint)

@@ -1,0 +1,98 @@
+"""After a kill at any step at most one cluster takes writes, and the hint leads out."""
+
+import pytest
+
+from haop.system.waiting import wait_until
+from tests import support
+from tests.compose import stacks
+from tests.failure_points import interrupt
+from tests.follow.pair import pair_in
+
+pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
+
+SET_UP = [
+    "before haop.project.relation.write",
+    "after haop.follow.files.write",
+    "after create containers",
+    "after let .* admit",
+    "during haop.engines.streaming.follower.start",
+    "after clone the source",
+]
+HAND_OVER = [
+    "after checkpoint on",
+    "after stop and fence",
+    "before promote db1",
+    "after promote db1",
+    "after haop.follow.promotion._become_source",
+    "before wait for every standby",
+]
+
+
+@pytest.fixture(scope="module")
+def pair():
+    with support.folder() as folder, pair_in(folder) as made:
+        yield made
+
+
+def by_role(pair):
+    return sorted((pair.first, pair.second), key=lambda machine: machine.cluster.project.spec.follows)
+
+
+def follow_hint(machine):
+    """The first hint that names a command, if there is one."""
+    hints = [each["hint"] or "" for each in machine.status()["findings"] if each["severity"] != "info"]
+    command = next((word for hint in hints for word in ("promote", "up") if f"haop {word}" in hint), None)
+    machine.haop(command or "promote", "--yes")
+
+
+def test_set_up_goes_on_after_each_kill(pair):
+    for point in SET_UP:
+        interrupt(("-C", pair.second.folder, *pair.command), point)
+        pair.first.write(point)
+        assert not ((pair.second.folder / "haop.toml").exists() and pair.second.takes_writes)
+    pair.follow()
+    pair.second.await_notes({"first", *SET_UP})
+
+
+@pytest.mark.parametrize("point", HAND_OVER)
+def test_hand_over_goes_on_after_a_kill(pair, point):
+    source, follower = by_role(pair)
+    source.write(f"before the kill {point}")
+    expected = source.notes()
+    interrupt(("-C", follower.folder, "promote", "--yes"), point)
+    assert not (source.takes_writes and follower.takes_writes)
+    follow_hint(follower)
+    assert (source.takes_writes, follower.notes()) == (False, expected)
+    follower.write(f"after the kill {point}")
+    source.await_notes(follower.notes())
+    for machine in (source, follower):
+        machine.await_finding(None)
+
+
+def test_source_takes_the_writes_back_after_a_kill(pair):
+    source, follower = by_role(pair)
+    expected = source.notes()
+    interrupt(("-C", follower.folder, "promote", "--yes"), "after stop and fence")
+    assert "take the writes back here: haop promote" in source.await_finding("source-no-primary")["hint"]
+    source.power_off()
+    source.boot()
+    assert source.try_haop("up", "--yes").returncode == 2
+    assert not source.takes_writes
+    stacks.docker("start", source.container("link"), source.container("guard"))
+    source.haop("promote", "--yes")
+    source.write("taken back")
+    follower.await_notes(expected | {"taken back"})
+    assert not follower.takes_writes
+
+
+def test_running_source_is_fenced_at_the_first_contact(pair):
+    """The operator has said that it is off, but only the network was."""
+    source, follower = by_role(pair)
+    stacks.docker("stop", source.container("link"))
+    source.write("only on the old source")
+    follower.haop("promote", "--accept-loss", answer="y", code=3)
+    stacks.docker("start", source.container("link"))
+    source.await_finding("superseded")
+    wait_until(lambda: not source.takes_writes, deadline=10, waiting_for="the fence")
+    assert "has 1 commit that" in source.transcript("follow", "--yes").stderr
+    source.await_notes(follower.notes())

@@ -1,0 +1,177 @@
+"""What happens on the first machine reaches the follower, or is a finding with one command; and never the reverse."""
+
+import json
+import re
+import shlex
+import shutil
+
+import pytest
+
+from haop.model.settings import FOLLOWER
+from haop.project import config_file
+from haop.system.waiting import wait_until
+from tests import support
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.support import await_archived, repository, with_repository
+from tests.backup.test_offsite import docker_bridge, sync_offsite
+from tests.compose import stacks
+from tests.follow.pair import pair_in
+
+pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(900)]
+
+
+@pytest.fixture(scope="module")
+def pair():
+    with support.folder() as folder:
+        options = {"postgres": 17, "parameters": {"max_slot_wal_keep_size": "128MB"}}
+        with pair_in(folder, lambda cluster: with_repository(cluster, folder / "backups"), **options) as made:
+            made.follow()
+            yield made
+
+
+def mend(machine, code):
+    """Type the command that the finding names."""
+    machine.haop(*shlex.split(machine.await_finding(code)["hint"].rpartition("haop ")[2]), "--yes")
+
+
+def assert_follows(pair, note):
+    pair.first.write(note)
+    pair.second.await_notes(pair.first.notes())
+    for machine in (pair.first, pair.second):
+        machine.await_finding(None)
+
+
+def slots(machine):
+    cluster, query = machine.cluster, f"SELECT wal_status FROM pg_replication_slots WHERE slot_name = '{FOLLOWER}'"
+    return [status for node in stacks.nodes(cluster) for (status,) in support.sql(cluster, node, query)]
+
+
+def test_drill_reads_every_row_and_doctor_shows_it_on_both_machines(pair):
+    before = stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)
+    proof = json.loads(pair.second.haop("drill", "follower", "--json"))
+    assert (proof["passed"], proof["rows"] >= len(pair.first.notes())) == (True, True)
+    assert (stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)) == before
+    assert "haop-drill-" not in stacks.docker("volume", "ls")
+    assert_follows(pair, "after the drill")
+    for machine in (pair.first, pair.second):
+        report = machine.try_haop("doctor", "--json").stdout
+        assert "drill" in str(json.loads(report)["protection"]["lost_machine"]), report
+        assert "haop_follower_lag_seconds" in machine.haop("metrics")
+
+
+def test_repeated_follow_restarts_nothing(pair):
+    before = stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)
+    pair.follow()
+    assert (stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)) == before
+
+
+def test_follower_that_hangs_delays_no_switchover_and_misses_no_commit(pair):
+    stacks.docker("pause", pair.second.container("link"))
+    try:
+        pair.first.write("before the switchover")
+        pair.first.haop("switchover", "--yes")
+        pair.first.write("after the switchover")
+        pair.first.await_finding("follower-silent")
+    finally:
+        stacks.docker("unpause", pair.second.container("link"))
+    assert_follows(pair, "after the hang")
+
+
+def test_new_passwords_and_settings_need_one_command(pair):
+    project = pair.first.cluster.project
+    env = project.root / ".env"
+    env.write_text(re.sub(r"(?m)^((?:POSTGRES|REPLICATION|DATABASE)_PASSWORD)=.*", r"\1=new-\1", env.read_text()))
+    text = config_file.with_key(config_file.read(project), "postgres.parameters", "max_locks_per_transaction", "300")
+    config_file.write(project, text)
+    pair.first.haop("up", "--yes")
+    mend(pair.second, "follower-outdated")
+    assert pair.second.cluster.secrets.database_password == "new-DATABASE_PASSWORD"
+    assert support.sql(pair.second.cluster, "db1", "SHOW max_locks_per_transaction") == [("300",)]
+    assert_follows(pair, "with new passwords")
+
+
+def test_follower_that_is_off_costs_bounded_disk_and_is_rebuilt(pair):
+    pair.second.power_off()
+    cluster = pair.first.cluster
+    for number in range(4):
+        for _ in range(8):
+            pair.first.write(f"while it is off {number}")
+            support.sql(cluster, support.primary_of(cluster), "SELECT pg_switch_wal()")
+        pair.first.haop("restore-point", f"archived-{number}")
+        support.sql(cluster, support.primary_of(cluster), "CHECKPOINT")
+    status = f"SELECT wal_status FROM pg_replication_slots WHERE slot_name = '{FOLLOWER}'"
+    assert support.sql(cluster, support.primary_of(cluster), status) == [("lost",)]
+    pair.second.boot()
+    assert "so far behind" in pair.second.await_finding("follower-broken")["message"]
+    mend(pair.second, "follower-broken")
+    assert_follows(pair, "after the rebuild")
+
+
+def test_source_starts_without_its_follower(pair):
+    pair.second.power_off()
+    pair.first.power_off()
+    pair.first.boot()
+    wait_until(lambda: pair.first.takes_writes, deadline=60, waiting_for="the source")
+    pair.second.boot()
+    assert_follows(pair, "after both reboots")
+
+
+def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
+    pair.first.haop("backup")
+    pair.first.haop("restore-point", "good")
+    assert_follows(pair, "a mistake")
+    done = pair.first.try_haop("restore", "--to-name", "good", "--yes")
+    assert "follower" in done.stderr + done.stdout
+    assert "a mistake" not in pair.first.notes()
+    assert "after a restore" in pair.second.await_finding("follower-broken")["message"]
+    assert "a mistake" in pair.second.notes()
+    mend(pair.second, "follower-broken")
+    assert_follows(pair, "after the restore")
+
+
+def test_follower_keeps_its_data_after_an_upgrade_of_the_source(pair):
+    before = pair.first.notes()
+    done = pair.first.try_haop("upgrade", "--to", "18", "--yes")
+    assert "the follower" in done.stderr + done.stdout, done
+    pair.first.write("upgraded")
+    assert "upgrade" in pair.second.await_finding("follower-broken")["message"]
+    assert pair.second.notes() == before
+    mend(pair.second, "follower-broken")
+    assert support.sql(pair.second.cluster, "db1", "SELECT current_setting('server_version')")[0][0].startswith("18")
+    assert_follows(pair, "after the upgrade")
+
+
+@pytest.mark.parametrize("side", ["first", "second"])
+def test_one_command_ends_the_relation(pair, side):
+    getattr(pair, side).haop("follow", "--stop", "--yes")
+    pair.second.await_finding("follower-ended")
+    wait_until(lambda: not slots(pair.first), deadline=30, waiting_for="the slots to be dropped")
+    pair.first.await_finding(None)
+    assert pair.second.notes() == pair.first.notes()
+    pair.follow()
+    assert_follows(pair, f"followed again after {side}")
+
+
+def test_backups_continue_in_the_offsite_store_after_a_promotion(folder):
+    with Store(docker_bridge()).running() as store:
+
+        def with_store(cluster):
+            env = cluster.project.root / ".env"
+            env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open\n")
+            table = f'\n[offsite]\nstore = "s3://{BUCKET}/follow"\nendpoint = "{store.url}"\n'
+            return stacks.append_toml(with_repository(cluster, folder / "backups"), table)
+
+        with pair_in(folder, with_store) as pair:
+            pair.first.haop("backup")
+            pair.follow()
+            pair.first.power_off()
+            pair.second.haop("promote", "--accept-loss", answer="y", code=3)
+            pair.second.write("promoted")
+            pair.second.haop("backup")
+            await_archived(cluster := pair.second.cluster)
+            assert sync_offsite(cluster).offsite_synced_at
+            pair.second.haop("down", "--volumes", "--yes")
+            shutil.rmtree(repository(cluster))
+            repository(cluster).mkdir()
+            pair.second.try_haop("up", "--from-backup", "--yes")
+            assert pair.second.notes() == {"first", "promoted"}

@@ -1,0 +1,57 @@
+"""The life of a cluster with a second machine, in short; `journeys/test_second_machine.py` has it on two hosts."""
+
+import socket
+import ssl
+from contextlib import suppress
+
+import pytest
+
+from haop.follow import channel
+from tests.compose import stacks
+from tests.follow.pair import pair_in
+
+pytestmark = pytest.mark.timeout(600)
+
+
+def answer_to_a_stranger(pair, folder, *, has_certificate):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if has_certificate:
+        channel.own_certificate(folder)
+        context.load_cert_chain(folder / "link" / "own.crt", folder / "link" / "own.key")
+    with socket.create_connection(("127.0.0.1", pair.port), 10) as plain, context.wrap_socket(plain) as session:
+        with suppress(ssl.SSLError, ConnectionError):
+            session.sendall(channel.line({"ask": "hello"}))
+            return session.recv(1024)
+        return b""
+
+
+def test_follow_hand_over_lose_a_machine_and_get_it_back(folder):
+    with pair_in(folder) as pair:
+        first, second = pair.first, pair.second
+        pair.follow()
+        first.write("followed")
+        second.await_notes({"first", "followed"})
+        assert "followed by" in first.haop("status")
+        assert {answer_to_a_stranger(pair, folder, has_certificate=each) for each in (False, True)} == {b""}
+
+        second.haop("promote", "--yes")
+        second.write("handed over")
+        first.await_notes(shared := {"first", "followed", "handed over"})
+
+        stacks.docker("kill", second.container("guard"), second.container("link"))
+        second.write("lost 1", "lost 2", "lost 3")
+        stacks.docker("start", second.container("guard"))
+        second.power_off()
+        assert "--accept-loss" in first.transcript("promote", "--yes", code=2).stderr
+        first.haop("promote", "--accept-loss", "--yes", code=2)
+        first.haop("promote", "--accept-loss", answer="y", code=3)
+        first.write("promoted")
+
+        second.boot()
+        stacks.docker("start", second.container("link"))
+        second.await_finding("superseded")
+        assert not second.takes_writes
+        assert "this machine has 3 commits that the other one lacks" in second.transcript("follow", "--yes").stderr
+        second.await_notes(shared | {"promoted"})
+        assert "3 commits had not reached this machine" in first.await_finding("commits-lost")["message"]

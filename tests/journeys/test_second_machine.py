@@ -1,0 +1,218 @@
+"""An adopted application gets a second machine, and outlives the first, with its files unchanged."""
+
+import json
+import os
+import pty
+import re
+import shutil
+import subprocess
+import sys
+import time
+from contextlib import suppress
+
+import pytest
+
+from haop.project import load
+from haop.system.waiting import wait_until
+from tests.applications.clients import FAILURES
+from tests.applications.writers import writing
+from tests.journeys.owner import Shell
+from tests.journeys.site import ALERT_SECONDS, COMPOSE_FILE, OLD, adopt, site_of, sql
+from tests.journeys.test_without_haop import IMAGE
+
+pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(2400)]
+
+
+@pytest.fixture
+def site(folder, monkeypatch):
+    monkeypatch.delenv("HAOP_TIME_SCALE", raising=False)
+    with site_of(2, folder) as made:
+        yield made
+
+
+def follow(site):
+    first, second = site.shells
+    shutil.copytree(first.folder, second.folder, ignore=shutil.ignore_patterns(OLD))
+    return second.transcript("follow", f"ssh://root@{first.host.address}{first.folder}", "--yes").stderr
+
+
+def boot(site, host):
+    host.start()
+    site.mount_disk(host)
+
+
+def titles(shell):
+    return set(sql(shell, "SELECT title FROM categories").splitlines())
+
+
+def on_follower(shell, statement):
+    return shell.haop("psql", "--node", "db1", "--", "-XAtc", statement)
+
+
+def hand_over(site, old, client, new):
+    with writing(client, f"time of {old.host.name} until {time.time():.0f}", site.acknowledged):
+        pass
+    new.haop("promote", "--yes")
+    old.run("docker", "compose", "stop", "miniflux")
+    client = site.start_application(new)
+    assert site.acknowledged <= client.read()
+    old.await_finding(None)
+    return client
+
+
+def test_application_outlives_its_first_machine(site):
+    (h1, h2), (first, second) = site.hosts, site.shells
+    client = adopt(site)
+    own_file = (first.folder / COMPOSE_FILE).read_bytes()
+    Shell(h2, "/").run("docker", "rmi", IMAGE)
+    with writing(client, "set-up", site.acknowledged):
+        follow(site)
+    assert json.loads(second.haop("drill", "follower", "--json"))["rows"] > len(site.acknowledged)
+
+    with writing(client, "failover", site.acknowledged):
+        first.run("docker", "kill", f"{first.status()['cluster']}-db1-1")
+    first.await_finding(None, 180)
+    with writing(client, "reboot of h2", site.acknowledged):
+        h2.power_off()
+        boot(site, h2)
+    second.await_finding(None)
+    h1.power_off()
+    boot(site, h1)
+    client = site.start_application(first)
+    first.await_finding(None, 180)
+    second.await_finding(None)
+
+    client = hand_over(site, first, client, second)
+    client = hand_over(site, second, client, first)
+    lost = lose_the_first_machine(site, client)
+    return_the_first_machine(site, client, lost)
+    assert (second.folder / COMPOSE_FILE).read_bytes() == own_file
+
+
+def lose_the_first_machine(site, client):
+    """Returns the acknowledged writes that the second one lacks."""
+    (h1, h2), (_, second) = site.hosts, site.shells
+    site.receiver.messages.clear()
+    with writing(client, "last minute", site.acknowledged):
+        h2.run("ip", "route", "add", "blackhole", h1.address)  # so that something is lost
+    h1.power_off()
+    lost_at = time.time()
+    h2.run("ip", "route", "del", "blackhole", h1.address)
+    messages = site.receiver.messages
+    (message, *_) = wait_until(
+        lambda: [each for each in messages if "promote --accept-loss" in each["message"]],
+        deadline=180,
+        waiting_for="the message",
+    )
+    print(f"after {message['received'] - lost_at:.0f} s: {message}")
+    assert message["received"] - lost_at < ALERT_SECONDS
+    second.haop("promote", "--accept-loss", answer="y", code=3)
+    survivor = site.start_application(second)
+    lost = site.acknowledged - survivor.read()
+    survivor.write("After the promotion")
+    second.haop("backup")
+    return lost
+
+
+def return_the_first_machine(site, client, lost):
+    first, second = site.shells
+    boot(site, first.host)
+    first.attempt("docker", "compose", "start")
+    acknowledged, until = [], time.monotonic() + 30
+    while time.monotonic() < until:
+        with suppress(*FAILURES):
+            client.write(f"On the returned machine {time.monotonic()}")
+            acknowledged.append(1)
+        time.sleep(0.1)
+    assert not acknowledged
+    first.await_finding("superseded")
+    reported = first.transcript("follow", "--yes").stderr
+    kept = next((first.folder / OLD / ".haop").glob("salvage/*"))
+    print(f"{len(lost)} acknowledged writes are lost; kept: {[each.name for each in kept.iterdir()]}")
+    commits, inserts = counted(first, kept)
+    assert (inserts, int(re.search(r"has (\d+) commits", reported)[1])) == (len(lost), commits)
+    assert lost
+    assert f"{commits} commits" in second.await_finding("commits-lost")["message"]
+    assert set(on_follower(first, "SELECT title FROM categories").splitlines()) == titles(second)
+
+
+def counted(shell, kept):
+    """By PostgreSQL's own tool: the commits in that WAL, and its rows for the table of the writes."""
+    _node, timeline, begin, end = (each.replace("_", "/") for each in kept.name.split("-")[:4])
+    table = on_follower(shell, "SELECT pg_relation_filenode('categories')")
+    dump = ("/usr/lib/postgresql/18/bin/pg_waldump", f"--path={kept}", "-t", timeline, "-s", begin, "-e", end)
+    records = shell.attempt(*dump).stdout
+    return records.count("desc: COMMIT"), len(re.findall(rf"rmgr: Heap .*desc: INSERT.*/{table} ", records))
+
+
+def start_load(shell):
+    """100 commits a second through `db`, whenever it takes them."""
+    password = re.search(r"POSTGRES_PASSWORD\W+(\w+)", (shell.folder / COMPOSE_FILE).read_text())[1]
+    pgbench = f"PGPASSWORD={password} pgbench --username=miniflux --host=db --no-vacuum --rate=100 --time=3600"
+    loop = f"echo 'INSERT INTO beats DEFAULT VALUES' >/tmp/f; while :; do {pgbench} --file=/tmp/f; sleep 0.1; done"
+    shell.run("docker", "run", "--detach", "--network=miniflux_default", "--entrypoint=sh", IMAGE, "-c", loop)
+
+
+def seconds_of_pg_basebackup(first, second):
+    """From the primary to the second host, through a plain forwarder."""
+    name, project = first.status()["cluster"], load(first.folder / OLD)
+    config = "listen l\n bind :6000\n timeout connect 9s\n server s db1.replication:5432\n"
+    script = 'printf %s "$0" >/tmp/c; sleep 3; exec haproxy -f /tmp/c'
+    proxy = first.run("docker", "inspect", "--format={{.Config.Image}}", "miniflux-db-1")
+    first.run("docker", "run", "-d", "--name=plain", "-p6000:6000", "--entrypoint=sh", proxy, "-c", script, config)
+    first.run("docker", "network", "connect", f"{name}-replication", "plain")
+    time.sleep(5)
+    secrets, begun = project.secrets(), time.monotonic()
+    source = f"host={first.host.address} port=6000 user={secrets.replication_user} sslmode=require"
+    backup = ("--entrypoint=pg_basebackup", "--volume=/copy", IMAGE, "-D", "/copy/data", "-c", "fast", "-d", source)
+    second.run("docker", "run", "--name=copy", "--env=PGPASSWORD", *backup, PGPASSWORD=secrets.replication_password)
+    seconds = time.monotonic() - begun
+    second.run("docker", "rm", "--volumes", "copy")
+    return seconds
+
+
+def promote_alone(shell):
+    """Returns the time of the answer."""
+    ours, theirs = pty.openpty()
+    argv = (*shell.host.inside, sys.executable, "-m", "haop", "-C", shell.folder, "promote", "--accept-loss")
+    environment = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"}
+    with subprocess.Popen(
+        argv, stdin=theirs, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=environment
+    ) as haop:
+        shown = b""
+        while b"[y/N]" not in shown and (piece := haop.stdout.read1()):
+            shown += piece
+        answered_at = time.time()
+        os.write(ours, b"y\n")
+        print((shown + haop.stdout.read()).decode())
+    os.close(ours)
+    os.close(theirs)
+    return answered_at
+
+
+@pytest.mark.soak_only
+def test_figures_at_5_gb_with_a_round_trip_of_40_ms(site):
+    """All times are those of commits, and the two hosts have one clock."""
+    (h1, h2), (first, second) = site.hosts, site.shells
+    fill = ("docker", "compose", "exec", "-T", "db", "pgbench", "--username=miniflux", "--initialize", "--scale=340")
+    adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp"))
+    sql(first, "CREATE TABLE beats (at float8 DEFAULT extract(epoch FROM clock_timestamp()))")
+    with h2.latency_to(h1, 0.04):
+        plain = seconds_of_pg_basebackup(first, second)
+        minutes, seconds = re.search(r"ok clone the source to db1 +(?:(\d+) ?m\w* )?([\d.]+) s", follow(site)).groups()
+        clone = 60 * int(minutes or 0) + float(seconds)
+        print(f"the clone took {clone:.1f} s, pg_basebackup {plain:.1f} s")
+        for shell in site.shells:
+            start_load(shell)
+        time.sleep(10)
+        second.haop("promote", "--yes")
+        gap = float(sql(second, "SELECT max(gap) FROM (SELECT at - lag(at) OVER (ORDER BY at) FROM beats) AS g (gap)"))
+        print(f"the hand-over stopped writes for {gap:.2f} s")
+        time.sleep(10)
+        cut_at = time.time()
+        h2.power_off()
+    answered_at = promote_alone(first)
+    lost = cut_at - float(sql(first, f"SELECT max(at) FROM beats WHERE at < {answered_at}"))
+    wait = float(sql(first, f"SELECT min(at) FROM beats WHERE at > {answered_at}")) - answered_at
+    print(f"the power cut lost {lost:.3f} s of commits; the first write came {wait:.2f} s after the answer")
+    assert (clone <= 1.2 * plain, gap <= 5, lost < 1, wait <= 5) == (True,) * 4

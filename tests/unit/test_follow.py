@@ -1,0 +1,80 @@
+"""The roles of two machines, the settings that pass between them, and what `haop status` says of them."""
+
+import itertools
+import tomllib
+from dataclasses import replace
+
+import pytest
+
+from haop.errors import Refused
+from haop.follow import configuration, findings, roles
+from haop.follow.remote import Remote
+from haop.project.relation import Contact, Position, Relation, Report, Stage
+
+AT = Position(system="1", version=180001, timeline=1, lsn=2**26, is_streaming=True)
+BASE = '[cluster]\nname = "shop"\ndurability = "async"\n\n[postgres.parameters]\nwork_mem = "4MB"\n'
+
+
+@pytest.mark.parametrize(("ours", "theirs"), [*itertools.product(Stage, Stage)])
+def test_only_a_higher_term_that_takes_writes_fences(ours, theirs):
+    own = Relation(stage=ours, peer="other", term=1)
+    assert {roles.after_contact(own, Report(stage=theirs, term=term)) for term in (0, 1)} == {own}
+    after = roles.after_contact(own, Report(stage=theirs, term=2))
+    assert not after.stage.claims_writes if theirs.claims_writes else after == own
+
+
+@pytest.mark.parametrize(("is_lossless", "stage"), [(True, Stage.FOLLOWER), (False, Stage.SUPERSEDED)])
+def test_cluster_that_has_yielded_follows_only_if_its_last_record_has_arrived(is_lossless, stage):
+    theirs = Report(stage=Stage.SOURCE, term=1, is_lossless=is_lossless)
+    assert roles.after_contact(Relation(stage=Stage.YIELDED, peer="other"), theirs).stage is stage
+
+
+def test_changes_of_the_source_arrive_and_those_of_the_follower_stay():
+    own = BASE.replace('"shop"', '"shop-follower"').replace('"4MB"', '"1MB"  # less memory')
+    theirs = BASE.replace("async", "sync").replace("4MB", "8MB") + '"auto_explain.log_analyze" = "on"\n\n[notify]\n'
+    text = configuration.merged(BASE, own, theirs)
+    assert "# less memory" in text
+    assert tomllib.loads(text) == {
+        "cluster": {"name": "shop-follower", "durability": "sync"},
+        "postgres": {"parameters": {"work_mem": "1MB", "auto_explain.log_analyze": "on"}},
+        "notify": {},
+    }
+
+
+def test_passwords_arrive_but_not_the_cluster_id():
+    base = "CLUSTER_ID=a\nA_PASSWORD=old\nGONE=1\nOWN=1\n"
+    own, theirs = base.replace("OWN=1", "OWN=2"), "CLUSTER_ID=b\nA_PASSWORD='n\\1ew'\nOWN=3\nNEW=1\n"
+    merged = configuration.merged_variables(base, own, theirs)
+    assert merged.split() == ["CLUSTER_ID=a", "A_PASSWORD='n\\1ew'", "OWN=2", "NEW=1"]
+
+
+@pytest.mark.parametrize(
+    ("follower", "source", "silent", "code", "hint"),
+    [
+        (AT, AT, 21, "source-silent", "haop promote --accept-loss"),
+        (AT, None, 0, "source-no-primary", "haop up"),
+        (AT, replace(AT, system="2"), 0, "follower-broken", "haop follow"),
+        (
+            replace(AT, is_streaming=False),
+            replace(AT, lsn=2**28, oldest_wal=2**27),
+            0,
+            "follower-broken",
+            "rebuild db1",
+        ),
+        (AT, replace(AT, version=180002), 0, "versions-differ", "haop follow"),
+    ],
+)
+def test_finding_of_a_follower_names_its_command(follower, source, silent, code, hint):
+    own, theirs = Report(stage=Stage.FOLLOWER, term=0, position=follower), Report(stage=Stage.SOURCE, term=0)
+    contact = Contact(at=100, peer="first", own=own, theirs=replace(theirs, position=source), seen_at=100 - silent)
+    (found,) = findings.findings(Relation(stage=Stage.FOLLOWER, peer="first", url="ssh://first/x"), contact, 100, "db1")
+    assert (found.code, hint in found.hint) == (code, True)
+
+
+@pytest.mark.parametrize(
+    "url", ["first", "first:/srv", "ssh://first", "ssh://-oX/a", "ssh://u:secret@h/a", "ssh://h:0/a"]
+)
+def test_other_forms_of_a_source_are_refused_and_not_repeated(url):
+    with pytest.raises(Refused) as refusal:
+        Remote.parse(url)
+    assert "secret" not in refusal.value.message
