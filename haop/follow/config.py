@@ -21,7 +21,7 @@ TABLE = "follow"
 PORT = 5440
 RECORDS = "/records"  # in the container; it has only the relation's folder
 SETTINGS = "link.json"  # among its secrets
-_PEER = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]*):(\d{1,5})")
+_PEER = re.compile(r"((?:[A-Za-z0-9][A-Za-z0-9_-]{0,62}\.)*[A-Za-z0-9][A-Za-z0-9_-]{0,62}):(\d{1,5})")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

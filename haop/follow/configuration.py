@@ -23,7 +23,17 @@ _ARRAY = r"(?ms)^[ \t]*\[\[{}\]\].*?(?=^[ \t]*\[|^[ \t]*$|\Z)"
 
 def changes(project: Project) -> list[str]:
     """The names of the keys that the source has changed since they were last taken."""
+    return _changes(project, *(stored.read(project.records, name) for name in (stored.BASE, stored.THEIRS)))
+
+
+def note_agreement(project: Project) -> None:
+    """Once both machines have a value, it no longer counts as this one's own change."""
     base, theirs = (stored.read(project.records, name) for name in (stored.BASE, stored.THEIRS))
+    if theirs and base != theirs and not _changes(project, base, theirs):
+        stored.write(project.records, stored.BASE, theirs)
+
+
+def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:
     if not (base and theirs) or base == theirs:
         return []
     own = _files(project)

@@ -28,7 +28,7 @@ def keep(cluster: Cluster, own: Relation, primary: Position) -> Divergence:
     span = "-".join(str(Lsn(each)).replace("/", "_") for each in (found.begin, found.end))
     for folder in (project.records / SALVAGE).glob(f"{found.node}-{found.timeline}-{span}-*"):
         found = replace(found, kept=f"{STATE}/{SALVAGE}/{folder.name}")
-    if found.commits:
+    if found.is_loss:
         losses.add(project, _loss(found, found.node, own.peer, found.kept))
     relation.update(project.records, lambda each: replace(each, divergence=found))
     return found
@@ -40,13 +40,15 @@ def take_report(project: Project, own: Relation) -> Divergence | None:
     if not (theirs and theirs.term == own.term and (found := theirs.divergence)):
         return None
     losses.withdraw(project, own.peer)
-    if found.commits:
+    if found.is_loss:
         losses.add(project, _loss(found, own.peer, "this machine", f"{found.kept} on {own.peer}"))
     relation.update(project.records, lambda each: replace(each, awaits_divergence=False))
     return found
 
 
 def summary(found: Divergence) -> str:
+    if found.is_partial:
+        return f"an unknown number of commits (at least {found.commits})"
     return {0: "no commit", 1: "1 commit"}.get(found.commits, f"{found.commits} commits")
 
 
@@ -54,9 +56,10 @@ def _diverged(cluster: Cluster, node: str, primary: Position) -> Divergence | No
     environment = {"HAOP_NODE": node, "HAOP_TIMELINE": str(primary.timeline), "HAOP_HISTORY": primary.history}
     with jobs.started(cluster, node, "diverged.sh", "diverged", environment) as job:
         for line in values(job.until(), "diverged"):
-            timeline, begin, end, commits = line.split()
+            timeline, begin, end, commits, extent = line.split()
             first, last = Lsn.parse(begin).position, Lsn.parse(end).position
-            return Divergence(commits=int(commits), node=node, timeline=int(timeline), begin=first, end=last)
+            found = Divergence(commits=int(commits), node=node, timeline=int(timeline), begin=first, end=last)
+            return replace(found, is_partial=extent == "part")
     return None
 
 

@@ -124,6 +124,7 @@ class Exchange:
         own = relation.update(self._records, lambda each: roles.after_contact(each, theirs))
         if own.stage is not before.stage:
             _LOG.warning("%s was promoted: this cluster no longer takes writes", own.peer)
+            self.observe()
         self._met_at = time.monotonic()
         with suppress(OSError), self._lock:
             if message["files"]:

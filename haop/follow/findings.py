@@ -16,6 +16,7 @@ from haop.postgres.observe import forks
 from haop.project.relation import SILENT_SECONDS, Contact, Position, Relation, Report, Stage
 
 ACCEPT_LOSS = "haop promote --accept-loss"
+_OTHER_DATABASE = "the source has another database, as after a loss of its volumes, or haop upgrade --by-dump"
 
 
 def findings(own: Relation, contact: Contact | None, now: float, first_node: str) -> Iterator[Finding]:
@@ -48,12 +49,13 @@ def outdated(own: Relation, changes: Sequence[str]) -> Finding:
 def why_not_streaming(source: Position, follower: Position) -> str | None:
     """Why the follower needs a new clone; None if nothing says so."""
     if source.system != follower.system:
-        return "the source has other data since an upgrade"
+        is_upgraded = source.version // 10000 > follower.version // 10000
+        return "the source has other data since an upgrade" if is_upgraded else _OTHER_DATABASE
     if follower.is_streaming and follower.timeline == source.timeline:
         return None
     end = Lsn(max(source.lsn, follower.lsn))  # the two positions were not read at the same moment
     if not history_includes(Lsn(follower.lsn), follower.timeline, source.timeline, end, forks(source.history)):
-        return "it has commits that the source does not have, as after a restore"
+        return "it has commits that the source does not have, as after a restore or a failover"
     return "it has fallen so far behind that the source has removed WAL" if follower.lsn < source.oldest_wal else None
 
 
@@ -121,7 +123,8 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
         yield from () if follows else [broken("its server does not answer, or has older passwords", "haop up")]
     elif why := why_not_streaming(source.position, follower.position):
         is_same = source.position.system == follower.position.system
-        yield broken(why, f"clone it again: {f'haop rebuild {first_node}' if is_same else again}")
+        rescue = f"if only the follower has your data: {ACCEPT_LOSS}; else " if why == _OTHER_DATABASE else ""
+        yield broken(why, f"{rescue}clone it again: {f'haop rebuild {first_node}' if is_same else again}")
     elif not follower.position.is_streaming:
         yield broken("it is not streaming", "haop up; see why: haop logs --level warning")
     elif (contact.lag_bytes or 0) > LAGGING_BYTES or (contact.lag_seconds or 0) > LAGGING_SECONDS:

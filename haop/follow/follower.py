@@ -103,8 +103,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
     if own.is_ended or not (contact and contact.theirs and contact.theirs.position) or contact.is_silent:
         raise Refused(f"{own.peer} has no primary that could be cloned", hint="see why: haop status")
     if contact.own.position and contact.own.position.system != contact.theirs.position.system:
-        hint = f"get its image, too: {findings.follow_command(own)}"
-        raise Refused(f"{own.peer} has other data since an upgrade", hint=hint)
+        raise Refused(f"{own.peer} has another database than this machine", hint="see what to do: haop status")
     return f"clone {own.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept"
 
 

@@ -61,6 +61,7 @@ class Offer:
     port: int | None  # of its link, if it has one
     follower: str | None  # the present one
     follower_certificate: str
+    awaits_divergence: bool  # that one was the source, and is not known to be fenced
     client: str | None  # the address from which it sees the other machine
     files: Mapping[str, str] = field(repr=False)
 
@@ -115,6 +116,7 @@ def describe(cluster: Cluster) -> Offer:
         port=link.port if link else None,
         follower=own.peer if own and is_related else None,
         follower_certificate=own.peer_certificate if own else "",
+        awaits_divergence=bool(own and own.awaits_divergence),
         client=_client(),
         files=_files(project.root),
     )
@@ -144,6 +146,7 @@ def admit(
             relation.write_contact(project.records, None)
         own_certificate = channel.own_certificate(project.records)
         config_file.write(project, text)
+        own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
         relation.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
         try:
             up.up(Cluster.of(load(project.root)), progress, declarations=False)

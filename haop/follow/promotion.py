@@ -61,7 +61,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         hint = "while the primary works: haop switchover NODE; after it has failed: haop failover NODE"
         raise Refused("this cluster follows no other machine", hint=hint)
     if own.stage.claims_writes:
-        return Plan(Way.RESUME, own.peer)
+        return Plan(Way.RESUME, own.peer, ("this machine takes the writes already",))
     if own.stage is not Stage.FOLLOWER:
         return _plan_take_back(project, own, accept_loss=accept_loss)
     if cluster.engine.role_on_disk(name := project.spec.nodes[0].name) is None:
@@ -70,13 +70,15 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         answer = _ask(project, {"ask": "check", "must_follow": not accept_loss}, _CHECK_SECONDS)
     except ConnectionFailed as error:
         return _plan_alone(project, own, error.message, accept_loss=accept_loss)
+    except Refused as error:
+        raise Refused(error.message, hint=f"{error.hint}; or switch {own.peer} off, then: {ACCEPT_LOSS}") from error
     if (obstacle := _obstacle(cluster, own, answer)) and not accept_loss:
         raise obstacle
     lines = [f"{own.peer} stops, and then follows this machine; no commit is lost"]
     if obstacle:
         lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
         lines.append(findings.last_commit(relation.contact(project.records)))
-    lines.append(f"stop the application on {own.peer}, and start it here")
+    lines += [*answer.get("warnings", ()), f"stop the application on {own.peer}, and start it here"]
     way = Way.FENCING if accept_loss else Way.PLANNED
     return Plan(way, own.peer, tuple(lines), f"Stop the writes on {own.peer}, and take them here?", term=own.term)
 
@@ -98,7 +100,8 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
             outcome.detail = f"took the writes from {chosen.peer}"
             outcome.loss = "nothing" if own and own.is_lossless else f"the commits that only {chosen.peer} has"
     cluster = Cluster.of(load(project.root))
-    assessment = up.up(cluster, progress, lambda _plan: True)
+    is_unfinished = (replaced := replacement.read(project)) is not None and replaced.is_interrupted
+    assessment = up.up(cluster, progress, lambda _plan: is_unfinished)
     cluster = Cluster.of(load(project.root))
     if chosen.way is Way.PLANNED:
         with progress.step(f"wait for {chosen.peer} to follow"):

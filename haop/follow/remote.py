@@ -57,7 +57,7 @@ class Remote:
         name = next((line.split()[1] for line in settings.splitlines() if line.startswith("hostname ")), self.host)
         try:
             address = socket.gethostbyname(name)
-        except OSError as error:
+        except (OSError, UnicodeError) as error:
             hint = "the follower needs a direct route to it; name it by an IPv4 address"
             raise Refused(f"{name} has no IPv4 address that this machine knows", hint=hint) from error
         if address.startswith("127."):
@@ -82,7 +82,10 @@ class Remote:
                 output += chunk
         except CommandFailed as error:
             raise self._explained(error, output) from error
-        return json.loads(output.splitlines()[-1])  # a login script may have printed something
+        with suppress(IndexError, TypeError, ValueError):
+            return dict(json.loads(output.splitlines()[-1]))  # a login script may have printed something
+        hint = f"this must print a version: ssh {self.login} haop --version"
+        raise Refused(f"haop on {self.host} has not answered", hint=hint)
 
     def fetch_image(self, image: str, report: Callable[[str], None]) -> None:
         """Copy an image to this machine's Docker.

@@ -20,6 +20,8 @@ from haop.project.relation import Position, Relation, Stage
 _DROP_OTHERS = (
     "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active AND plugin IS NULL"
 )
+# The guard fences a superseded cluster, but it may be stopped. A node asks the link before it starts again.
+_SHUT_DOWN = "COPY (SELECT WHERE false) TO PROGRAM 'kill -INT $(head -n 1 postmaster.pid)'"
 _ADVANCE = """
 SELECT pg_replication_slot_advance(slot_name, %(to)s::pg_lsn) FROM pg_replication_slots
 WHERE slot_name = %(slot)s AND restart_lsn < least(%(to)s::pg_lsn, pg_last_wal_replay_lsn())
@@ -54,8 +56,13 @@ class Servers:
     def observe(self, names: Sequence[str], login: Login, own: Relation) -> Node | None:
         """The primary, or the node of a follower; None if it does not answer. Also brings the slots into order."""
         with self._lock:
-            asked = names[:1] if own.stage.has_one_node else names if own.stage is Stage.SOURCE else ()
+            asked = names[:1] if own.stage.has_one_node else () if own.stage is Stage.YIELDED else names
             nodes = [*filter(None, self._pool.map(lambda name: self._ask(name, login), asked))]
+            if own.stage is Stage.SUPERSEDED:
+                for node in nodes:
+                    with self._session(node.name) as session:
+                        session.execute(_SHUT_DOWN)
+                return None
             if own.stage is not Stage.SOURCE:
                 for node in nodes if own.stage is Stage.FOLLOWER else ():
                     with self._session(node.name) as session:  # of its time as primary; they would retain WAL for ever

@@ -16,17 +16,18 @@ from haop.cluster import Cluster
 from haop.docker import compose, engine, helpers, lineage, volumes
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed, ConnectionFailed, DeadlineExceeded, HaopError, Refused
-from haop.follow import channel, files, follower, new_data, stored
+from haop.follow import channel, files, findings, follower, new_data, stored
 from haop.follow.config import PORT, link_of
 from haop.follow.feature import require_guard_service
 from haop.follow.files import Place
 from haop.follow.offer import Admission, Image, Offer, stamp
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.server import Role
 from haop.model.service import Endpoint
 from haop.model.text import size
 from haop.operations import placement, render, status
-from haop.project import CONFIG, STATE, Project, applied, config_file, load, records_of, relation
+from haop.project import CONFIG, ENV, STATE, Project, applied, config_file, load, records_of, relation
 from haop.project.audit import audited
 from haop.project.record_file import converted
 from haop.project.relation import Relation, Stage
@@ -46,7 +47,8 @@ class Plan:
     place: Place
     text: str  # of haop.toml
     is_new: bool  # else the folder has a follower, or a superseded cluster
-    lines: tuple[str, ...]
+    lines: tuple[str, ...] = ()
+    deletes_data: bool = False  # of another database than the source's, although that was not upgraded
 
 
 def plan(url: str, start: Path, port: int | None, progress: Progress) -> Plan:
@@ -84,19 +86,23 @@ def plan(url: str, start: Path, port: int | None, progress: Progress) -> Plan:
         project = load(root)
         place = Place(root=root, name=project.spec.name, source=source, copy=None)
         text = config_file.with_table(config_file.read(project), "follow", {"peer": str(source)})
-    made = Plan(remote=remote, offer=offer, place=place, text=text, is_new=is_new, lines=())
-    return replace(made, lines=tuple(_lines(made, _require_disk(docker, made))))
+    made = Plan(remote=remote, offer=offer, place=place, text=text, is_new=is_new)
+    if is_clone := is_new or new_data.is_needed(Cluster.of(load(root)), offer):
+        made = replace(made, deletes_data=not is_new and spec.postgres <= load(root).spec.postgres)
+    return replace(
+        made, lines=tuple(_lines(made, _require_disk(docker, made) if is_clone else None, is_clone=is_clone))
+    )
 
 
 def write_project(chosen: Plan, progress: Progress) -> Project:
     """Get the image, and write the files of a new follower."""
+    own = Relation(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
     if chosen.is_new:
-        text = _with_image(chosen.text, _provide_image(chosen, progress))
-        own = Relation(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
-        files.write(chosen.offer, chosen.place, text, own)
-        stored.write(
-            chosen.place.root / STATE, stored.BASE, {name: chosen.offer.files[name] for name in (CONFIG, ".env")}
-        )
+        files.write(chosen.offer, chosen.place, _with_image(chosen.text, _provide_image(chosen, progress)), own)
+        base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
+        stored.write(chosen.place.root / STATE, stored.BASE, base)
+    elif not relation.read(records := records_of(chosen.place.root)):
+        relation.write(records, own)
     return load(chosen.place.root)
 
 
@@ -119,7 +125,8 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
         cluster = Cluster.of(load(root))
         text = _with_image(config_file.read(cluster.project), _provide_image(chosen, progress))
         if new_data.is_needed(cluster, chosen.offer):
-            cluster = new_data.replace_data(cluster, chosen.offer, text, progress)
+            relation.update(cluster.project.records, lambda own: replace(own, stage=Stage.FOLLOWER))
+            cluster = new_data.replace_data(Cluster.of(load(root)), chosen.offer, text, progress)
         else:
             config_file.write(cluster.project, text)
         assessment = follower.turn_around(Cluster.of(load(root)), progress)
@@ -165,10 +172,17 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
             and not (root / STATE / "local").exists()
         ):
             return True
+        if not own and _has_only_standbys(Cluster.of(load(root))):  # a follower whose record was damaged
+            return False
     hint = "name another folder; or delete its data first: haop down --volumes"
     if own:
         hint = f"if {own.peer} was promoted, let it reach the port under [follow] here: this cluster is then fenced"
     raise Refused(f"{root} has a cluster of its own, which takes writes", hint=hint)
+
+
+def _has_only_standbys(cluster: Cluster) -> bool:
+    roles = {cluster.engine.role_on_disk(node.name) for node in cluster.project.spec.nodes}
+    return cluster.project.spec.has_link and roles - {None} == {Role.STANDBY}
 
 
 def _require_empty_volume(docker: Containers, spec: ClusterSpec) -> None:
@@ -184,9 +198,7 @@ def _require_empty_volume(docker: Containers, spec: ClusterSpec) -> None:
 
 
 def _require_disk(docker: Containers, chosen: Plan) -> int | None:
-    """The free bytes for the nodes; None if they are unknown, or no clone is due."""
-    if not chosen.is_new and not new_data.is_needed(Cluster.of(load(chosen.place.root)), chosen.offer):
-        return None
+    """The free bytes for the nodes; None if they are unknown."""
     with engine.translate_errors("ask Docker for its folder"):
         path = Path(docker.client.info()["DockerRootDir"])
     path = next(
@@ -203,18 +215,23 @@ def _require_disk(docker: Containers, chosen: Plan) -> int | None:
     return free
 
 
-def _lines(chosen: Plan, free: int | None) -> Iterator[str]:
+def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     offer, place, host = chosen.offer, chosen.place, chosen.remote.host
     spec, link = files.specification(chosen.text), link_of(files.specification(chosen.text))
     postgres = files.specification(offer.files[CONFIG]).postgres
     yield f"follow {host} from {place.root}: PostgreSQL {postgres}, {size(offer.bytes)}"
     if chosen.is_new:
         yield f"copy its haop.toml, passwords, CA and image; {spec.nodes[0].name} becomes a standby that serves reads"
-    elif free is not None:
+    elif chosen.deletes_data:
+        yield f"{host} has another database than this machine; if only this one has your data: {findings.ACCEPT_LOSS}"
+    elif is_clone:
         yield "clone it again, because it was upgraded; the data here stay until the clone is complete"
     own = None if chosen.is_new else channel.own_certificate(records_of(place.root))
     if offer.follower and offer.follower_certificate != own:
-        yield f"{offer.follower} follows it now, and will no longer be admitted"
+        risk = "; it is not fenced yet: erase it, or it takes writes when it starts" if offer.awaits_divergence else ""
+        yield f"its other machine, {offer.follower}, will no longer be admitted{risk}"
+    if relation.stage_of(records_of(place.root)) is Stage.SUPERSEDED and not chosen.is_new:
+        yield "commits that only this machine has are discarded; their WAL is kept"
     yield f"open port {place.source.port} there and {link and link.port} here; each admits only the other machine"
     yield f"while this machine is off, {host} keeps up to {offer.wal_limit} of WAL for it; no commit waits for it"
     if free is not None and free < offer.bytes * len(spec.nodes) * _DISK_FACTOR:

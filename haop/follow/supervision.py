@@ -4,7 +4,7 @@ import json
 import logging
 import socket
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Any
@@ -12,18 +12,22 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
-from haop.follow import channel, divergence
+from haop.follow import channel, configuration, divergence
 from haop.follow.follower import engine_of, stop_resting
 from haop.follow.link import GUARD_SOCKET
 from haop.model.service import State
+from haop.model.status import Reachable
 from haop.postgres import control
 from haop.project import guard_hold, locks, relation, unfinished
 from haop.project.audit import audited, record
 from haop.project.relation import Divergence, Relation, Stage
 from haop.system.progress import NO_PROGRESS, Progress
+from haop.unreplicated.findings import for_switchover
+from haop.unreplicated.survey import survey
 
 _LOG = logging.getLogger("haop.guard")
 _PAUSE_SECONDS, _ACTION_SECONDS = 0.5, 10.0
+_LOGICAL_SLOTS = "FROM pg_replication_slots WHERE slot_type = 'logical'"
 
 
 def supervise(cluster: Cluster, until: threading.Event) -> None:
@@ -37,6 +41,9 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
         while not until.is_set() and (own := relation.read(project.records)):
             if own != settled and _settle(cluster, own):
                 settled = own
+            if own.stage is Stage.FOLLOWER:
+                with suppress(OSError):
+                    configuration.note_agreement(project)
             if own.stage.has_one_node != project.spec.follows:
                 _LOG.info("the cluster has another role: the guard restarts")
                 until.set()
@@ -139,8 +146,20 @@ def _answer(cluster: Cluster, request: Mapping[str, Any]) -> Mapping[str, Any]:
         if request["ask"] == "prepare"
         else None
     )
-    server = primary.server
-    return {"primary": primary.name, "timeline": server.timeline, "system": server.system_identifier, "lsn": str(lsn)}
+    warnings = [*_left_behind(cluster, primary)] if request["ask"] == "check" else []
+    return {"primary": primary.name, "system": primary.server.system_identifier, "lsn": str(lsn), "warnings": warnings}
+
+
+def _left_behind(cluster: Cluster, primary: Reachable) -> Iterator[str]:
+    """What the other machine will not have, although it gets every commit."""
+    try:
+        found = survey(primary, [], cluster.accounts)
+        yield from (each.message for each in for_switchover(cluster.project.spec, found))
+        with cluster.connected(primary.name) as session:
+            if slots := [name for (name,) in session.execute(f"SELECT slot_name {_LOGICAL_SLOTS}")]:
+                yield f"logical slots stay behind, so their consumers need a new copy: {', '.join(slots)}"
+    except HaopError as error:
+        yield f"unlogged tables and logical slots stay behind; they were not examined: {error.message}"
 
 
 def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[str, Any]:
@@ -160,6 +179,8 @@ def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[
         outcome.detail = f"stopped for haop promote on {before.peer}"
         former = relation.update(project.records, yielded).former_primary
         if primary:
+            with suppress(HaopError), cluster.connected(primary.name) as session:  # the shutdown would wait for them
+                session.execute(f"SELECT pg_terminate_backend(active_pid) {_LOGICAL_SLOTS}")
             with suppress(HaopError):  # the control file says how it has ended
                 engine_of(cluster).retire(NO_PROGRESS)
         for node in project.spec.nodes:  # also after a kill of the guard

@@ -53,6 +53,11 @@ class Divergence:
     begin: int = 0
     end: int = 0
     kept: str = ""  # its folder, in the project
+    is_partial: bool = False  # the node has removed the beginning of that WAL, so there may be more commits
+
+    @property
+    def is_loss(self) -> bool:
+        return bool(self.commits) or self.is_partial
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -186,5 +191,5 @@ def write_contact(records: Path, known: Contact | None) -> None:
 
 
 def _file(records: Path) -> RecordFile[Relation]:
-    hint = "make sure that only one machine takes writes; delete the file; then on the other one: haop follow"
+    hint = "make sure that only one machine takes writes; delete the file; on the follower: haop follow ssh://..."
     return RecordFile(records / FOLDER / "relation.json", Relation, hint)

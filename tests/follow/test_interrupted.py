@@ -2,6 +2,7 @@
 
 import pytest
 
+from haop.model.settings import FOLLOWER
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -86,8 +87,9 @@ def test_source_takes_the_writes_back_after_a_kill(pair):
 
 
 def test_running_source_is_fenced_at_the_first_contact(pair):
-    """The operator has said that it is off, but only the network was."""
+    """The operator has said that it is off, but only the network was; and its guard is stopped."""
     source, follower = by_role(pair)
+    source.haop("guard", "stop")
     stacks.docker("stop", source.container("link"))
     source.write("only on the old source")
     follower.haop("promote", "--accept-loss", answer="y", code=3)
@@ -96,3 +98,41 @@ def test_running_source_is_fenced_at_the_first_contact(pair):
     wait_until(lambda: not source.takes_writes, deadline=10, waiting_for="the fence")
     assert "has 1 commit that" in source.transcript("follow", "--yes").stderr
     source.await_notes(follower.notes())
+
+
+def test_loss_is_reported_although_its_first_wal_was_removed(pair):
+    source, follower = by_role(pair)
+    for machine in (source, follower):
+        machine.haop("acknowledge", "--yes")
+    stacks.docker("stop", source.container("link"))
+    cluster = source.cluster
+    support.sql(cluster, "db1", f"SELECT pg_drop_replication_slot('{FOLLOWER}')")
+    for number in range(3):
+        source.write(f"recycled {number}")
+        support.sql(cluster, "db1", "SELECT pg_switch_wal()")
+        support.await_health(cluster)
+        support.sql(cluster, "db1", "CHECKPOINT")
+    source.power_off()
+    follower.haop("promote", "--accept-loss", answer="y", code=3)
+    source.boot()
+    stacks.docker("start", source.container("link"))
+    source.await_finding("superseded")
+    assert "an unknown number of commits" in source.transcript("follow", "--yes").stderr
+    assert "an unknown number of commits" in follower.await_finding("commits-lost")["message"]
+    source.await_notes(follower.notes())
+
+
+def test_follower_of_an_emptied_source_keeps_the_only_copy(folder):
+    with pair_in(folder) as pair:
+        pair.follow()
+        name = pair.first.cluster.project.spec.name
+        stacks.docker("rm", "--force", *(pair.first.container(each) for each in ("guard", "db1", "db2")))
+        for volume in ("db1", "db2", "cluster"):
+            stacks.docker(
+                "run", "--rm", f"--volume={name}_{volume}:/v", "postgres:18", "find", "/v", "-mindepth", "1", "-delete"
+            )
+        pair.first.try_haop("up", "--yes")
+        assert "promote --accept-loss" in pair.second.await_finding("follower-broken")["hint"]
+        pair.second.haop("follow", "--yes", code=2)
+        pair.second.haop("promote", "--accept-loss", "--yes", code=3)
+        assert (pair.second.notes(), pair.first.takes_writes) == ({"first"}, False)

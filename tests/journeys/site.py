@@ -30,8 +30,6 @@ class Site:
         self.backups = folder / "disk" / "backups"
         self.acknowledged = set()
         self.backups.parent.mkdir()
-        for host in hosts:
-            self.mount_disk(host)
 
     def mount_disk(self, host):
         """The hosts share this machine's files; each needs a disk of its own for backups."""

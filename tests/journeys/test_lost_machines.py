@@ -30,6 +30,8 @@ def site(folder, monkeypatch):
     with support.folder() as other:
         needed = [image(other / "alone", 18), ETCD_IMAGE, PROXY_IMAGE]
     with site_of(3, folder, needed) as made:
+        for host in made.hosts:
+            made.mount_disk(host)
         yield made
 
 

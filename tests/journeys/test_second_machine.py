@@ -36,11 +36,6 @@ def follow(site):
     return second.transcript("follow", f"ssh://root@{first.host.address}{first.folder}", "--yes").stderr
 
 
-def boot(site, host):
-    host.start()
-    site.mount_disk(host)
-
-
 def titles(shell):
     return set(sql(shell, "SELECT title FROM categories").splitlines())
 
@@ -74,10 +69,10 @@ def test_application_outlives_its_first_machine(site):
     first.await_finding(None, 180)
     with writing(client, "reboot of h2", site.acknowledged):
         h2.power_off()
-        boot(site, h2)
+        h2.start()
     second.await_finding(None)
     h1.power_off()
-    boot(site, h1)
+    h1.start()
     client = site.start_application(first)
     first.await_finding(None, 180)
     second.await_finding(None)
@@ -116,7 +111,7 @@ def lose_the_first_machine(site, client):
 
 def return_the_first_machine(site, client, lost):
     first, second = site.shells
-    boot(site, first.host)
+    first.host.start()
     first.attempt("docker", "compose", "start")
     acknowledged, until = [], time.monotonic() + 30
     while time.monotonic() < until:

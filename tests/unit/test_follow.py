@@ -53,7 +53,8 @@ def test_passwords_arrive_but_not_the_cluster_id():
     [
         (AT, AT, 21, "source-silent", "haop promote --accept-loss"),
         (AT, None, 0, "source-no-primary", "haop up"),
-        (AT, replace(AT, system="2"), 0, "follower-broken", "haop follow"),
+        (AT, replace(AT, system="2"), 0, "follower-broken", "haop promote --accept-loss"),
+        (AT, replace(AT, system="2", version=190000), 0, "follower-broken", "haop follow"),
         (
             replace(AT, is_streaming=False),
             replace(AT, lsn=2**28, oldest_wal=2**27),

@@ -97,7 +97,7 @@ def promote(
     cluster = open_cluster(ctx, changing=None if dry_run else promotion.COMMAND)
     plan = promotion.plan(cluster, accept_loss=accept_loss)
     if dry_run:
-        _print_plan("haop.promote/1", plan.lines or ("this machine takes the writes already",), as_json=as_json)
+        _print_plan("haop.promote/1", plan.lines, as_json=as_json)
         return
     _tell(plan.lines)
     if plan.needs_word:
@@ -157,7 +157,10 @@ def _set_up(ctx: typer.Context, url: str, port: int | None, *, dry_run: bool, ye
         _print_plan("haop.follow/1", plan.lines, as_json=as_json)
         return
     _tell(plan.lines)
-    confirm(f"Follow {plan.remote.host}?", assume=yes)
+    if plan.deletes_data:
+        confirm_in_person(f"Delete the data on this machine, and follow {plan.remote.host}?")
+    else:
+        confirm(f"Follow {plan.remote.host}?", assume=yes)
     ctx.find_root().obj = setup.write_project(plan, Steps()).root
     cluster = open_cluster(ctx, changing="follow")
     _keep_divergence(cluster)
@@ -213,7 +216,7 @@ def _keep_divergence(cluster: "Cluster") -> None:
     from haop.follow import divergence, supervision
 
     if found := supervision.settle_superseded(cluster, Steps()):
-        kept = f"; their WAL is in {found.kept}" if found.commits else ""
+        kept = f"; their WAL is in {found.kept}" if found.is_loss else ""
         _tell([f"this machine has {divergence.summary(found)} that the other one lacks{kept}"])
 
 

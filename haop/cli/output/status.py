@@ -9,6 +9,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from haop.cli.output.fitted_table import Column, FittedTable
+from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health, short_image
@@ -125,8 +126,12 @@ def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
 def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
     """A line for each sidecar, then the images in use."""
     for name, service in assessment.sidecars.items():
+        if spec.follows and name in spec.guests:  # a promotion starts it
+            continue
         port = _port(spec, name)
-        where = f" on 127.0.0.1:{port}" if port and service.state is State.RUNNING else ""
+        where = (
+            f" on {'port ' if name == LINK else '127.0.0.1:'}{port}" if port and service.state is State.RUNNING else ""
+        )
         style = "green" if service.state is State.RUNNING and not service.remark else "red"
         yield Text.assemble((f"{name} ", "bold"), (str(service.state), style), where)
     services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.sidecars)
