@@ -41,7 +41,7 @@ class Plan:
         return (
             f"restore {choice.summary}, from backup {choice.backup.id}, on {self.node}, and clone the other "
             "nodes again; what was written since then is no longer in the database"
-        ) + (f"; the follower {self.follower} keeps its newer data until haop rebuild there" if self.follower else "")
+        ) + (f"; the follower {self.follower} keeps its newer data until you rebuild it" if self.follower else "")
 
 
 def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Plan:

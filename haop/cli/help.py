@@ -16,6 +16,7 @@ TASKS = {
     "After a failure": ("failover", "rejoin", "rebuild", "salvage", "acknowledge"),
     "Back up and restore": ("backup", "restore", "restore-point", "copy"),
     "Automatic failover and alerts": ("guard", "notify", "metrics"),
+    "A second machine": ("follow", "promote"),
     "Move in and out": ("adopt", "move", "join", "export"),
 }
 _OTHER = "Other commands"

@@ -64,8 +64,8 @@ def prepare_hand_over(runtime: Runtime, name: str, admin: Login) -> Lsn:
     """Write a checkpoint. Returns a position after it, which the next primary should have before writes stop."""
     checkpoint(runtime, name, admin)
     with connected(runtime.endpoint(name), admin, answer_seconds=_CHECKPOINT_SECONDS) as connection:
-        last = replication.write_token(connection, "haop hand-over")
-        replication.write_token(connection, "haop hand-over")  # a standby has all of a record once it has the next
+        last = replication.write_token(connection, "hand-over by haop")
+        replication.write_token(connection, "hand-over by haop")  # a standby has all of a record once it has the next
         return last
 
 

@@ -50,7 +50,7 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
     project, spec = cluster.project, cluster.project.spec
     if not spec.follows:
         own = relation.read(project.records)
-        hint = f"run it on {own.peer}" if own else "set one up on a second machine: haop follow --help"
+        hint = f"run it on {own.peer}" if own else "set one up on a second machine: haop follow ssh://USER@HOST/FOLDER"
         raise Refused("this cluster is no follower", hint=hint)
     if not (standbys := cluster.engine.observe().standbys):
         raise NoPrimary("drill not run: the follower's server does not answer", hint="haop up")

@@ -146,6 +146,9 @@ class Exchange:
                 lag_seconds = round(self._lag.seconds(source.lsn, follower.lsn, time.monotonic()), 3)
             # A server that has restarted does not know it until it replays the next one.
             last_commit = ((node and node.last_commit) or known.last_commit) if follows else None
+            known = replace(
+                known, broken_at=None if follower and follower.is_streaming else known.broken_at or time.time()
+            )
             self._known = replace(known, lag_bytes=lag_bytes, lag_seconds=lag_seconds, last_commit=last_commit)
 
     def _close_if_told(self, message: Mapping[str, Any]) -> None:

@@ -107,6 +107,7 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
         message = f"{name} receives no commits: {why}"
         return Finding(code="follower-broken", severity=Severity.WARNING, message=message, hint=there + hint)
 
+    is_lasting = contact.at - (contact.broken_at or contact.at) > SILENT_SECONDS  # longer than a switchover
     if follower.stage.claims_writes:
         if follower.term == source.term:
             hint = "stop the application; on the machine with the wrong data: haop down"
@@ -120,13 +121,15 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
         message = f"{name} is being cloned: {size(source.cloned[0])} of about {size(source.cloned[1])}"
         yield Finding(code="follower-broken", severity=Severity.WARNING, message=message, hint="wait for it")
     elif not follower.position:
-        yield from () if follows else [broken("its server does not answer, or has older passwords", "haop up")]
+        if is_lasting and not follows:
+            yield broken("its server does not answer, or has older passwords", "haop up")
     elif why := why_not_streaming(source.position, follower.position):
         is_same = source.position.system == follower.position.system
         rescue = f"if only the follower has your data: {ACCEPT_LOSS}; else " if why == _OTHER_DATABASE else ""
         yield broken(why, f"{rescue}clone it again: {f'haop rebuild {first_node}' if is_same else again}")
     elif not follower.position.is_streaming:
-        yield broken("it is not streaming", "haop up; see why: haop logs --level warning")
+        if is_lasting:
+            yield broken("it is not streaming", "haop up; see why: haop logs --level warning")
     elif (contact.lag_bytes or 0) > LAGGING_BYTES or (contact.lag_seconds or 0) > LAGGING_SECONDS:
         yield Finding(
             code="follower-lagging",

@@ -109,7 +109,7 @@ class Remote:
             return kind(f"{self.host}: {document['error']}", hint=document["hint"])
         reason = error.message.partition(": ")[2]
         if "exit code 127" in error.message:
-            return Refused(f"haop is not installed for {self.login}", hint="put it on the PATH of that user's login")
+            return Refused(f"{self.login} has no command haop", hint="put it on the PATH of that user's login")
         hint = f"this must work without a question: {shlex.join(('ssh', *self._target[:-2], self.login, 'true'))}"
         return HostUnreachable(f"ssh to {self.host} has failed: {reason}", hint=hint)
 

@@ -78,7 +78,7 @@ class Servers:
     def _ask(self, name: str, login: Login) -> Node | None:
         if name not in self._sessions:
             with suppress(psycopg.Error):
-                self._sessions[name] = open_connection(address(name), login, name="haop link")
+                self._sessions[name] = open_connection(address(name), login, name="haop-link")
         if name in self._sessions:
             with self._session(name) as session, session.cursor(row_factory=dict_row) as cursor:
                 row = cursor.execute(query("node")).fetchall()[0]

@@ -117,6 +117,7 @@ class Contact:
     seen_at: float  # the last contact; without one, when the wait for it began
     problem: str | None = None  # why the last attempt failed
     is_decided: bool = False  # the wait at boot is over
+    broken_at: float | None = None  # since when the follower has not streamed
     lag_bytes: int | None = None
     lag_seconds: float | None = None
     last_commit: float | None = None  # that this follower has replayed, by the source's clock

@@ -63,6 +63,7 @@ RUNTIME_KEYS = {
     "compose": {
         "backup": BACKUP,
         "offsite": OFFSITE,
+        "follow": {"port", "peer"},
         "compose": {
             "image",
             "memory",

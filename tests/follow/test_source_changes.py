@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 import shutil
+import sys
 
 import pytest
 
@@ -18,13 +19,15 @@ from tests.compose import stacks
 from tests.follow.pair import pair_in
 
 pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(900)]
+BACKUP = "times = []\naccept_same_disk = true"
 
 
 @pytest.fixture(scope="module")
 def pair():
     with support.folder() as folder:
         options = {"postgres": 17, "parameters": {"max_slot_wal_keep_size": "128MB"}}
-        with pair_in(folder, lambda cluster: with_repository(cluster, folder / "backups"), **options) as made:
+        with pair_in(folder, lambda cluster: with_repository(cluster, folder / "backups", BACKUP), **options) as made:
+            made.first.haop("backup")
             made.follow()
             yield made
 
@@ -54,8 +57,9 @@ def test_drill_reads_every_row_and_doctor_shows_it_on_both_machines(pair):
     assert "haop-drill-" not in stacks.docker("volume", "ls")
     assert_follows(pair, "after the drill")
     for machine in (pair.first, pair.second):
-        report = machine.try_haop("doctor", "--json").stdout
-        assert "drill" in str(json.loads(report)["protection"]["lost_machine"]), report
+        report = json.loads(machine.attempt(sys.executable, "-m", "haop", "doctor", "--json").stdout)
+        found = [each for check in report["checks"] for each in check["findings"] if each["severity"] != "info"]
+        assert (found, bool(report["protection"]["lost_machine"]["proved_at"])) == ([], True)
         assert "haop_follower_lag_seconds" in machine.haop("metrics")
 
 
@@ -84,6 +88,7 @@ def test_new_passwords_and_settings_need_one_command(pair):
     text = config_file.with_key(config_file.read(project), "postgres.parameters", "max_locks_per_transaction", "300")
     config_file.write(project, text)
     pair.first.haop("up", "--yes")
+    assert "haop up" in pair.first.await_finding("follower-broken")["hint"]
     mend(pair.second, "follower-outdated")
     assert pair.second.cluster.secrets.database_password == "new-DATABASE_PASSWORD"
     assert support.sql(pair.second.cluster, "db1", "SHOW max_locks_per_transaction") == [("300",)]
@@ -159,7 +164,7 @@ def test_backups_continue_in_the_offsite_store_after_a_promotion(folder):
             env = cluster.project.root / ".env"
             env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open\n")
             table = f'\n[offsite]\nstore = "s3://{BUCKET}/follow"\nendpoint = "{store.url}"\n'
-            return stacks.append_toml(with_repository(cluster, folder / "backups"), table)
+            return stacks.append_toml(with_repository(cluster, folder / "backups", BACKUP), table)
 
         with pair_in(folder, with_store) as pair:
             pair.first.haop("backup")

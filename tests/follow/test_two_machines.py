@@ -26,6 +26,7 @@ def answer_to_a_stranger(pair, folder, *, has_certificate):
         return b""
 
 
+@pytest.mark.core("compose")
 def test_follow_hand_over_lose_a_machine_and_get_it_back(folder):
     with pair_in(folder) as pair:
         first, second = pair.first, pair.second

@@ -48,7 +48,7 @@ def hand_over(site, old, client, new):
     with writing(client, f"time of {old.host.name} until {time.time():.0f}", site.acknowledged):
         pass
     new.haop("promote", "--yes")
-    old.run("docker", "compose", "stop", "miniflux")
+    old.run("docker", "compose", "stop", "app")
     client = site.start_application(new)
     assert site.acknowledged <= client.read()
     old.await_finding(None)
@@ -121,6 +121,7 @@ def return_the_first_machine(site, client, lost):
         time.sleep(0.1)
     assert not acknowledged
     first.await_finding("superseded")
+    wait_until(lambda: "was promoted" in str(site.receiver.messages), deadline=120, waiting_for="its message")
     reported = first.transcript("follow", "--yes").stderr
     kept = next((first.folder / OLD / ".haop").glob("salvage/*"))
     print(f"{len(lost)} acknowledged writes are lost; kept: {[each.name for each in kept.iterdir()]}")

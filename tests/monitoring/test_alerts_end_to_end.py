@@ -345,7 +345,8 @@ TABLE = [
 
 @pytest.mark.quick
 def test_table_has_every_alert():
-    elsewhere = ["HaopHostSilent"]  # it needs several machines: tests/hosts/test_no_single_host.py
+    # These need several machines: tests/hosts/test_no_single_host.py, tests/journeys/test_second_machine.py
+    elsewhere = ["HaopHostSilent", "HaopFollowerBehind", "HaopSourceLost", "HaopSuperseded"]
     assert sorted([*elsewhere, *(name for row in TABLE for name in row.titles)]) == sorted(
         alert.name for alert in ALERTS
     )

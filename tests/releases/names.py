@@ -48,6 +48,7 @@ CONFIGURATIONS = (
     backup = {repository = "/backups", times = []}
     offsite = {store = "s3://backups"}
     pooler = {size = 5}
+    follow = {}
     monitoring = {}
     web = {}
     """,

@@ -6,6 +6,7 @@ from tests.tiers.groups import module, runtime
 
 # The first that matches holds.
 _FEATURES = {
+    "second machine": r"follow(er)?[/.]|second_machine",
     "adoption": r"adopt|applications/|journeys/",
     "move": r"[/_]move",
     "upgrade": r"upgrade",
@@ -26,7 +27,7 @@ _FEATURES = {
 _DEPLOYMENTS = {
     ("hosts",): r"hosts|patroni|etcd|agent/",
     ("compose", "hosts"): r"^compose/|haop/docker/",
-    ("compose",): r"(haop|templates|tests|runtimes)/(compose|adoption|applications|journeys)/",
+    ("compose",): r"(haop|templates|tests|runtimes)/(compose|adoption|applications|journeys|follow)/",
     ("local",): r"runtimes/local/",
     ("local", "compose"): r"engines/streaming/|templates/node/",
     ("local", "compose", "hosts"): "",

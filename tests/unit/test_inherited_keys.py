@@ -16,6 +16,7 @@ from tests.releases import golden
 BOTH, MOVE, NEITHER = ("move", "copy"), ("move",), ()
 COMPOSE, LOCAL, HOSTS = "compose", "local", "hosts"
 # The key, a value that is not its default, the commands that carry it over; then its runtimes, if not all.
+MOVED = "moved to hosts"  # its endpoint excludes patroni.proxy
 KEYS = [
     ("backup.accept_same_disk", True, MOVE),
     ("backup.full_every", "2d", MOVE),
@@ -53,11 +54,11 @@ KEYS = [
     ("database.require_tls", False, BOTH, COMPOSE),
     ("database.require_tls", False, ("copy",), LOCAL),
     ("drills.every", "9d", MOVE),
-    ("endpoint.aliases", ["old1"], MOVE, HOSTS),
+    ("endpoint.aliases", ["old1"], MOVE, MOVED),
     ("endpoint.allow", ["10.9.0.0/24"], MOVE, COMPOSE),
     ("endpoint.enabled", True, BOTH, COMPOSE),
     ("endpoint.listen", "10.9.0.1", MOVE, COMPOSE),
-    ("endpoint.network", "shop", MOVE, HOSTS),
+    ("endpoint.network", "shop", MOVE, MOVED),
     ("endpoint.port", 7450, MOVE, COMPOSE),
     ("endpoint.replica_port", 7460, NEITHER, COMPOSE),
     ("endpoint.service", "postgres", MOVE, COMPOSE),
@@ -65,6 +66,8 @@ KEYS = [
     ("etcd.hosts", ["a"], NEITHER, HOSTS),
     ("etcd.port", 3379, NEITHER, HOSTS),
     ("etcd.version", "3.6.99", MOVE, HOSTS),
+    ("follow.peer", "10.9.0.2:5440", NEITHER, COMPOSE),
+    ("follow.port", 5441, NEITHER, COMPOSE),
     ("guard.enabled", True, ("copy",), LOCAL),
     ("guard.metrics", 9788, NEITHER, LOCAL),
     ("guard.rebuild", True, NEITHER, LOCAL),
@@ -134,6 +137,7 @@ VARIABLES = [
     ("SECRET_KEY", "hush", NEITHER),
 ]
 ARRAYS = 'databases = [{name = "wiki", owner = "wiki", extensions = ["hstore"]}]\nroles = [{name = "reports"}]\n'
+FEW_SENDERS = {"postgres.parameters.max_wal_senders": 5, "follow.peer": None, "follow.port": None}
 NEW_HOSTS = tuple(f"h{n}=ssh://h{n},10.0.1.{n}" for n in (1, 2, 3))
 
 
@@ -222,8 +226,8 @@ def test_copy_has_no_backup_destination_alert_address_or_heartbeat(folder, deplo
         (COMPOSE, {"pooler.port": 432}, "pooler", {"pause_timeout": "9s", "size": 9}),
         (COMPOSE, {"monitoring.port": 8005}, "monitoring", {"exporter": True}),
         (COMPOSE, {"backup.repository": "~/backups"}, "backup.repository", "/home/ops/backups"),
-        (COMPOSE, {"postgres.parameters.max_wal_senders": 5}, "backup", None),
-        (COMPOSE, {"postgres.parameters.max_wal_senders": 5}, "offsite", None),
+        (COMPOSE, FEW_SENDERS, "backup", None),
+        (COMPOSE, FEW_SENDERS, "offsite", None),
         (COMPOSE, {"objectives.write_recovery": "5s"}, "objectives.write_recovery", "30s"),
         (LOCAL, {"database.require_tls": None}, "database.require_tls", True),
         (COMPOSE, {"web.build": None, "web.image": "shop"}, "web", None),
@@ -255,3 +259,9 @@ def test_clusters_on_one_machine_do_not_share_a_repository(folder):
 def test_carried_address_that_cannot_work_over_hosts_is_named(folder, changes, remark):
     old = source(folder, LOCAL, changes)
     assert remark in str([*services.remarks(Cluster.of(old), Cluster.of(moved(old)[0]))])
+
+
+def test_names_on_the_network_of_a_moved_stack_outlast_a_second_move(folder):
+    names = {key: value for key, value, *rest in KEYS if MOVED in rest}
+    new, _ = moved(source(folder, HOSTS, {**names, "patroni.proxy": None}))
+    assert {key: value_of(new, key) for key in names} == names

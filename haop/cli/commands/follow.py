@@ -181,7 +181,7 @@ def _follow_again(ctx: typer.Context, port: int | None, *, dry_run: bool, yes: b
         root = project.find(options.folder(ctx))
     except Refused as error:
         raise Refused("no source was given", hint=hint) from error
-    own = _relation(root)
+    own = _relation(project.load(root).root)
     if not own or own.stage.claims_writes:
         raise Refused("this cluster takes the writes" + (f"; {own.peer} is its follower" if own else ""), hint=hint)
     if own.stage is Stage.FOLLOWER and own.url:
@@ -246,7 +246,7 @@ def _serve(ctx: typer.Context, text: str) -> None:
         request = dict(json.loads(text))
         is_admission = request.pop("ask") == "admit"
     except (KeyError, TypeError, ValueError) as error:
-        raise Refused("--serve is for haop on the other machine", hint="haop follow --help") from error
+        raise Refused("--serve is for haop on the other machine", hint="haop follow ssh://USER@HOST/FOLDER") from error
     if is_admission:
         print_line(asdict(offer.admit(open_cluster(ctx, changing="follow"), Steps(), **request)))
     else:

@@ -9,6 +9,7 @@ from haop.doctor.facts import Facts
 from haop.endpoint.config import PrimaryEndpoint
 from haop.features import sidecars_with_data
 from haop.model.config.sections import layout
+from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import Check, ContainerFacts, Group, MountFacts, Results, checking, error, info, warning
 from haop.model.finding import Gap
 
@@ -175,6 +176,8 @@ def port_open(facts: Facts) -> Results:
             continue
         if isinstance(facts.spec.sidecars.get(name), PrimaryEndpoint):
             continue  # published only if haop.toml asks for it, and only to the networks named there
+        if name == LINK and facts.spec.has_link:
+            continue  # it admits one certificate
         for published in container.published:
             if not is_loopback(published.rpartition(":")[0].strip("[]")):
                 yield warning(

@@ -22,6 +22,7 @@ class FakeContainer:
         state |= {"Health": {"Log": [{"Output": "SECRET"}]}}
         self.attrs = {"State": state, "Config": {"Image": "postgres:17", "User": user, "Env": ["PASSWORD=SECRET"]}}
         self.result, self.executed, self.lines = (0, b"10%"), [], lines
+        self.labels = {}
 
     def stop(self, code=0):
         self.attrs["State"] |= {"Status": "exited", "Running": False, "ExitCode": code}
