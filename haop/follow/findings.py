@@ -16,6 +16,7 @@ from haop.postgres.observe import forks
 from haop.project.relation import SILENT_SECONDS, Contact, Position, Relation, Report, Stage
 
 ACCEPT_LOSS = "haop promote --accept-loss"
+_REPORTS_SECONDS = 6  # the two positions are seconds apart, and a switch of the WAL segment adds 16 MB
 _OTHER_DATABASE = "the source has another database, as after a loss of its volumes, or haop upgrade --by-dump"
 
 
@@ -130,7 +131,9 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
     elif not follower.position.is_streaming:
         if is_lasting:
             yield broken("it is not streaming", "haop up; see why: haop logs --level warning")
-    elif (contact.lag_bytes or 0) > LAGGING_BYTES or (contact.lag_seconds or 0) > LAGGING_SECONDS:
+    elif (contact.lag_seconds or 0) > (
+        _REPORTS_SECONDS if (contact.lag_bytes or 0) > LAGGING_BYTES else LAGGING_SECONDS
+    ):
         yield Finding(
             code="follower-lagging",
             severity=Severity.WARNING,

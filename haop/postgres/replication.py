@@ -1,7 +1,7 @@
 """The statements that change replication. Each needs an open connection of a superuser and is safe to repeat."""
 
 import shlex
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import PurePosixPath
@@ -387,6 +387,15 @@ def override(connection: BoundedConnection, name: str, value: str) -> None:
         _alter(connection, _BACKUP_PREFIX + name, found.get(name, ""))
     _alter(connection, name, value)
     connection.execute("SELECT pg_reload_conf()")
+
+
+def without_own_overrides(names: Sequence[str]) -> list[str]:
+    """Of the settings in `postgresql.auto.conf`, those that a promotion does not restore.
+
+    >>> without_own_overrides(["haop.before_summarize_wal", "summarize_wal", "work_mem"])
+    ['work_mem']
+    """
+    return [name for name in names if _BACKUP_PREFIX + name.removeprefix(_BACKUP_PREFIX) not in names]
 
 
 def restore_overrides(connection: BoundedConnection) -> None:

@@ -125,8 +125,7 @@ def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
     pair.first.haop("backup")
     pair.first.haop("restore-point", "good")
     assert_follows(pair, "a mistake")
-    done = pair.first.try_haop("restore", "--to-name", "good", "--yes")
-    assert "follower" in done.stderr + done.stdout
+    assert "the follower" in pair.first.transcript("restore", "--to-name", "good", answer="y", code=3).stderr
     assert "a mistake" not in pair.first.notes()
     assert "after a restore" in pair.second.await_finding("follower-broken")["message"]
     assert "a mistake" in pair.second.notes()
@@ -136,7 +135,7 @@ def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
 
 def test_follower_keeps_its_data_after_an_upgrade_of_the_source(pair):
     before = pair.first.notes()
-    done = pair.first.try_haop("upgrade", "--to", "18", "--yes")
+    done = pair.first.try_haop("upgrade", "--to", "18", "--by-dump", "--yes")
     assert "the follower" in done.stderr + done.stdout, done
     pair.first.write("upgraded")
     assert "upgrade" in pair.second.await_finding("follower-broken")["message"]

@@ -89,10 +89,9 @@ def lose_the_first_machine(site, client):
     (h1, h2), (_, second) = site.hosts, site.shells
     site.receiver.messages.clear()
     with writing(client, "last minute", site.acknowledged):
-        h2.run("ip", "route", "add", "blackhole", h1.address)  # so that something is lost
+        h1.run("ip", "route", "add", "blackhole", h2.address)  # so that something is lost
     h1.power_off()
     lost_at = time.time()
-    h2.run("ip", "route", "del", "blackhole", h1.address)
     messages = site.receiver.messages
     (message, *_) = wait_until(
         lambda: [each for each in messages if "promote --accept-loss" in each["message"]],

@@ -73,6 +73,23 @@ def test_finding_of_a_follower_names_its_command(follower, source, silent, code,
 
 
 @pytest.mark.parametrize(
+    ("facts", "codes"),
+    [
+        ({"lag_bytes": 2**26, "lag_seconds": 2}, []),
+        ({"lag_bytes": 2**26, "lag_seconds": 7}, ["follower-lagging"]),
+        ({"broken_at": 95}, []),
+        ({"broken_at": 79}, ["follower-broken"]),
+    ],
+)
+def test_a_moment_of_lag_or_without_a_stream_is_no_finding(facts, codes):
+    theirs = Report(stage=Stage.FOLLOWER, term=0, position=replace(AT, is_streaming="broken_at" not in facts))
+    own = Report(stage=Stage.SOURCE, term=0, position=AT)
+    contact = Contact(at=100, peer="second", own=own, theirs=theirs, seen_at=100, **facts)
+    found = findings.findings(Relation(stage=Stage.SOURCE, peer="second"), contact, 100, "db1")
+    assert [each.code for each in found] == codes
+
+
+@pytest.mark.parametrize(
     "url", ["first", "first:/srv", "ssh://first", "ssh://-oX/a", "ssh://u:secret@h/a", "ssh://h:0/a"]
 )
 def test_other_forms_of_a_source_are_refused_and_not_repeated(url):

@@ -7,6 +7,7 @@ from haop.doctor.checks.static import unsafe_parameters
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import Check, Group, Results, Symptom, checking, error, info, warning
 from haop.model.settings import HOT_STANDBY_LIMITS
+from haop.postgres.replication import without_own_overrides
 
 _check = partial(checking, Group.SERVERS)
 _LIMITS = "'hot standby is not possible because max_connections is lower than on the primary'."
@@ -78,7 +79,7 @@ def feedback_off(facts: Facts) -> Results:
     """Standbys whose long queries vacuum may cancel."""
     yield from facts.server_gaps
     for node, server in facts.reachable_servers.items():
-        if server.settings["hot_standby_feedback"] == "off":
+        if server.settings["hot_standby_feedback"] == "off" and not facts.spec.follows:  # it spares its source
             yield info(
                 f"hot_standby_feedback is off on {node}: vacuum on the primary can cancel its queries as a standby",
                 node=node,
@@ -126,12 +127,11 @@ def overridden(facts: Facts) -> Results:
     """Settings of ALTER SYSTEM, which override haop.toml."""
     yield from facts.server_gaps
     for node, server in facts.reachable_servers.items():
-        if server.overridden:
-            names = ", ".join(server.overridden)
+        if names := without_own_overrides(server.overridden) if facts.spec.follows else server.overridden:
             yield warning(
-                f"ALTER SYSTEM has set {names} on {node}, which overrides haop.toml",
+                f"ALTER SYSTEM has set {', '.join(names)} on {node}, which overrides haop.toml",
                 node=node,
-                hint=f"set it under [postgres.parameters]; on {node}: {_reset(server.overridden[0])}; then haop up",
+                hint=f"set it under [postgres.parameters]; on {node}: {_reset(names[0])}; then haop up",
             )
 
 
