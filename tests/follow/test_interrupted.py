@@ -17,7 +17,7 @@ SET_UP = [
     "after create containers",
     "after let .* admit",
     "during haop.engines.streaming.follower.start",
-    "after clone the source",
+    "before wait for db1 to stream",
 ]
 HAND_OVER = [
     "after checkpoint on",
@@ -103,7 +103,7 @@ def test_running_source_is_fenced_at_the_first_contact(pair):
 def test_loss_is_reported_although_its_first_wal_was_removed(pair):
     source, follower = by_role(pair)
     for machine in (source, follower):
-        machine.haop("acknowledge", "--yes")
+        machine.haop("acknowledge")
     stacks.docker("stop", source.container("link"))
     cluster = source.cluster
     support.sql(cluster, "db1", f"SELECT pg_drop_replication_slot('{FOLLOWER}')")
