@@ -18,13 +18,16 @@ from haop.system.waiting import meanwhile
 
 def is_needed(cluster: Cluster, offer: Offer) -> bool:
     """Whether the source has another version or another system identifier than the data here."""
-    spec, data = cluster.project.spec, cluster.runtime.data
+    is_other_version = cluster.project.spec.postgres != files.specification(offer.files[CONFIG]).postgres
+    return is_other_version or differs(cluster, offer.system)
+
+
+def differs(cluster: Cluster, system: str) -> bool:
+    """Whether the first node has data with another system identifier."""
+    name, data = cluster.project.spec.nodes[0].name, cluster.runtime.data
     assert data
-    if spec.postgres != files.specification(offer.files[CONFIG]).postgres:
-        return True
-    name = spec.nodes[0].name
     content = data.read(name, control.PATH) if cluster.engine.role_on_disk(name) else None
-    return content is not None and control.parse(content).system != offer.system
+    return content is not None and control.parse(content).system != system
 
 
 def replace_data(cluster: Cluster, offer: Offer, text: str, progress: Progress) -> Cluster:

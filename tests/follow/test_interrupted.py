@@ -136,3 +136,6 @@ def test_follower_of_an_emptied_source_keeps_the_only_copy(folder):
         pair.second.haop("follow", "--yes", code=2)
         pair.second.haop("promote", "--accept-loss", "--yes", code=3)
         assert (pair.second.notes(), pair.first.takes_writes) == ({"first"}, False)
+        assert "haop follow ssh://" in pair.first.transcript("follow", "--yes", code=2).stderr
+        pair.first.try_haop("follow", f"ssh://{pair.gateway}{pair.second.folder}", answer="y")
+        pair.first.await_notes({"first"})

@@ -125,7 +125,8 @@ def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
     pair.first.haop("backup")
     pair.first.haop("restore-point", "good")
     assert_follows(pair, "a mistake")
-    assert "the follower" in pair.first.transcript("restore", "--to-name", "good", answer="y", code=3).stderr
+    name = pair.first.cluster.project.spec.name
+    assert "the follower" in pair.first.transcript("restore", "--to-name", "good", answer=name, code=3).stderr
     assert "a mistake" not in pair.first.notes()
     assert "after a restore" in pair.second.await_finding("follower-broken")["message"]
     assert "a mistake" in pair.second.notes()

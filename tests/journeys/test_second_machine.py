@@ -41,7 +41,7 @@ def titles(shell):
 
 
 def on_follower(shell, statement):
-    return shell.haop("psql", "--node", "db1", "--", "-XAtc", statement)
+    return shell.haop("psql", "db1", "-XAtc", statement)
 
 
 def hand_over(site, old, client, new):
@@ -122,12 +122,12 @@ def return_the_first_machine(site, client, lost):
     first.await_finding("superseded")
     wait_until(lambda: "was promoted" in str(site.receiver.messages), deadline=120, waiting_for="its message")
     reported = first.transcript("follow", "--yes").stderr
-    kept = next((first.folder / OLD / ".haop").glob("salvage/*"))
-    print(f"{len(lost)} acknowledged writes are lost; kept: {[each.name for each in kept.iterdir()]}")
+    kept = (first.folder / OLD / re.search(r"their WAL is in (\S+)", reported)[1]).resolve()
+    print(f"{len(lost)} acknowledged writes are lost")
     commits, inserts = counted(first, kept)
     assert (inserts, int(re.search(r"has (\d+) commits", reported)[1])) == (len(lost), commits)
     assert lost
-    assert f"{commits} commits" in second.await_finding("commits-lost")["message"]
+    assert f": {commits} commits" in second.await_finding("commits-lost")["message"]
     assert set(on_follower(first, "SELECT title FROM categories").splitlines()) == titles(second)
 
 
@@ -135,8 +135,8 @@ def counted(shell, kept):
     """By PostgreSQL's own tool: the commits in that WAL, and its rows for the table of the writes."""
     _node, timeline, begin, end = (each.replace("_", "/") for each in kept.name.split("-")[:4])
     table = on_follower(shell, "SELECT pg_relation_filenode('categories')")
-    dump = ("/usr/lib/postgresql/18/bin/pg_waldump", f"--path={kept}", "-t", timeline, "-s", begin, "-e", end)
-    records = shell.attempt(*dump).stdout
+    dump = ("--user=0", f"--volume={kept}:/wal:ro", "--entrypoint=pg_waldump", IMAGE, "--path=/wal", "-t", timeline)
+    records = shell.attempt("docker", "run", "--rm", *dump, "-s", begin, "-e", end).stdout
     return records.count("desc: COMMIT"), len(re.findall(rf"rmgr: Heap .*desc: INSERT.*/{table} ", records))
 
 

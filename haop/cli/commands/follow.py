@@ -173,7 +173,7 @@ def _follow_again(ctx: typer.Context, port: int | None, *, dry_run: bool, yes: b
     from haop.cli.commands.cluster import show
     from haop.cli.output.console import Steps
     from haop.cluster import Cluster
-    from haop.follow import follower
+    from haop.follow import divergence, follower, new_data
     from haop.project.relation import Stage
 
     hint = "on the second machine, name the folder on the first one: haop follow ssh://ops@first/srv/shop"
@@ -197,6 +197,9 @@ def _follow_again(ctx: typer.Context, port: int | None, *, dry_run: bool, yes: b
         _print_plan("haop.follow/1", lines, as_json=as_json)
         return
     cluster = open_cluster(ctx, changing="follow")
+    if (primary := divergence.successor(cluster.project)) and new_data.differs(cluster, primary.system):
+        hint = f"clone it, with its image: haop follow ssh://USER@{own.peer}/FOLDER"
+        raise Refused(f"{own.peer} has another database than this machine", hint=hint)
     if own.stage is Stage.SUPERSEDED:
         _keep_divergence(cluster)
         _tell(lines)
