@@ -2,6 +2,7 @@
 
 import pytest
 
+from haop.model.lsn import Lsn
 from haop.model.settings import FOLLOWER
 from haop.system.waiting import wait_until
 from tests import support
@@ -109,8 +110,8 @@ def test_loss_is_reported_although_its_first_wal_was_removed(pair):
     support.sql(cluster, "db1", f"SELECT pg_drop_replication_slot('{FOLLOWER}')")
     for number in range(3):
         source.write(f"recycled {number}")
-        support.sql(cluster, "db1", "SELECT pg_switch_wal()")
-        support.await_health(cluster)
+        ((end,),) = support.sql(cluster, "db1", "SELECT pg_switch_wal()::text")
+        cluster.engine.await_replay(Lsn.parse(end))
         support.sql(cluster, "db1", "CHECKPOINT")
     source.power_off()
     follower.haop("promote", "--accept-loss", answer="y", code=3)
