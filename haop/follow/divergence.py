@@ -6,6 +6,7 @@ from haop.cluster import Cluster
 from haop.follow import jobs
 from haop.model.lsn import Lsn
 from haop.model.server import Role
+from haop.postgres import control
 from haop.project import SALVAGE, STATE, Project, losses, relation
 from haop.project.relation import Divergence, Position, Relation, Stage
 from haop.upgrade.jobs import values
@@ -17,13 +18,24 @@ def successor(project: Project) -> Position | None:
     return theirs.position if theirs and theirs.stage is Stage.SOURCE else None
 
 
+def is_other_database(cluster: Cluster, system: str) -> bool:
+    """Whether the first node has data with another system identifier."""
+    name, data = cluster.project.spec.nodes[0].name, cluster.runtime.data
+    assert data
+    content = data.read(name, control.PATH) if cluster.engine.role_on_disk(name) else None
+    return content is not None and control.parse(content).system != system
+
+
 def keep(cluster: Cluster, own: Relation, primary: Position) -> Divergence:
     """Keep the WAL after the fork of that primary's timeline, and record the loss. The nodes must be fenced."""
     project, engine = cluster.project, cluster.engine
     roles = {node.name: role for node in project.spec.nodes if (role := engine.role_on_disk(node.name))}
     nodes = [name for name, role in roles.items() if role is Role.PRIMARY] or [*roles]
     parts = (each for name in nodes if (each := _diverged(cluster, name, primary)))
-    found = max(parts, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
+    if is_other_database(cluster, primary.system):  # its timelines say nothing about these data
+        found = Divergence(commits=0, node=project.spec.nodes[0].name, is_partial=True)
+    else:
+        found = max(parts, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
     engine.save_discarded_wal()
     span = "-".join(str(Lsn(each)).replace("/", "_") for each in (found.begin, found.end))
     for folder in (project.records / SALVAGE).glob(f"{found.node}-{found.timeline}-{span}-*"):
@@ -48,7 +60,7 @@ def take_report(project: Project, own: Relation) -> Divergence | None:
 
 def summary(found: Divergence) -> str:
     if found.is_partial:
-        return f"an unknown number of commits (at least {found.commits})"
+        return f"an unknown number of commits{f' (at least {found.commits})' if found.commits else ''}"
     return {0: "no commit", 1: "1 commit"}.get(found.commits, f"{found.commits} commits")
 
 
@@ -65,4 +77,7 @@ def _diverged(cluster: Cluster, node: str, primary: Position) -> Divergence | No
 
 def _loss(found: Divergence, node: str, promoted: str, kept: str) -> losses.Loss:
     why = f"{summary(found)} had not reached {promoted} when that was promoted"
-    return losses.Loss(node=node, timeline=found.timeline, begin=found.begin, end=found.end, why=why, kept=kept)
+    end = found.end or None
+    return losses.Loss(
+        node=node, timeline=found.timeline, begin=found.begin, end=end, why=why, kept=kept if end else None
+    )

@@ -5,12 +5,11 @@ from itertools import repeat
 from pathlib import PurePosixPath
 
 from haop.cluster import Cluster
-from haop.follow import files, follower, jobs
+from haop.follow import divergence, files, follower, jobs
 from haop.follow.offer import Offer
 from haop.model.config.sections import layout
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.settings import FOLLOWER
-from haop.postgres import control
 from haop.project import CONFIG, config_file, load, with_document
 from haop.system.progress import Progress
 from haop.system.waiting import meanwhile
@@ -19,15 +18,7 @@ from haop.system.waiting import meanwhile
 def is_needed(cluster: Cluster, offer: Offer) -> bool:
     """Whether the source has another version or another system identifier than the data here."""
     is_other_version = cluster.project.spec.postgres != files.specification(offer.files[CONFIG]).postgres
-    return is_other_version or differs(cluster, offer.system)
-
-
-def differs(cluster: Cluster, system: str) -> bool:
-    """Whether the first node has data with another system identifier."""
-    name, data = cluster.project.spec.nodes[0].name, cluster.runtime.data
-    assert data
-    content = data.read(name, control.PATH) if cluster.engine.role_on_disk(name) else None
-    return content is not None and control.parse(content).system != system
+    return is_other_version or divergence.is_other_database(cluster, offer.system)
 
 
 def replace_data(cluster: Cluster, offer: Offer, text: str, progress: Progress) -> Cluster:

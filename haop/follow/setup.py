@@ -230,7 +230,7 @@ def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     if offer.follower and offer.follower_certificate != own:
         risk = "; it is not fenced yet: erase it, or it takes writes when it starts" if offer.awaits_divergence else ""
         yield f"its other machine, {offer.follower}, will no longer be admitted{risk}"
-    if relation.stage_of(records_of(place.root)) is Stage.SUPERSEDED and not chosen.is_new:
+    if relation.stage_of(records_of(place.root)) is Stage.SUPERSEDED and not is_clone:
         yield "commits that only this machine has are discarded; their WAL is kept"
     yield f"open port {place.source.port} there and {link and link.port} here; each admits only the other machine"
     yield f"while this machine is off, {host} keeps up to {offer.wal_limit} of WAL for it; no commit waits for it"

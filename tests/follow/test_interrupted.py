@@ -140,3 +140,4 @@ def test_follower_of_an_emptied_source_keeps_the_only_copy(folder):
         assert "haop follow ssh://" in pair.first.transcript("follow", "--yes", code=2).stderr
         pair.first.try_haop("follow", f"ssh://{pair.gateway}{pair.second.folder}", answer="y")
         pair.first.await_notes({"first"})
+        assert "an unknown number of commits" in pair.second.await_finding("commits-lost")["message"]

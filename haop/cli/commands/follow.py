@@ -173,7 +173,7 @@ def _follow_again(ctx: typer.Context, port: int | None, *, dry_run: bool, yes: b
     from haop.cli.commands.cluster import show
     from haop.cli.output.console import Steps
     from haop.cluster import Cluster
-    from haop.follow import divergence, follower, new_data
+    from haop.follow import divergence, follower
     from haop.project.relation import Stage
 
     hint = "on the second machine, name the folder on the first one: haop follow ssh://ops@first/srv/shop"
@@ -197,7 +197,7 @@ def _follow_again(ctx: typer.Context, port: int | None, *, dry_run: bool, yes: b
         _print_plan("haop.follow/1", lines, as_json=as_json)
         return
     cluster = open_cluster(ctx, changing="follow")
-    if (primary := divergence.successor(cluster.project)) and new_data.differs(cluster, primary.system):
+    if (primary := divergence.successor(cluster.project)) and divergence.is_other_database(cluster, primary.system):
         hint = f"clone it, with its image: haop follow ssh://USER@{own.peer}/FOLDER"
         raise Refused(f"{own.peer} has another database than this machine", hint=hint)
     if own.stage is Stage.SUPERSEDED:
@@ -219,7 +219,7 @@ def _keep_divergence(cluster: "Cluster") -> None:
     from haop.follow import divergence, supervision
 
     if found := supervision.settle_superseded(cluster, Steps()):
-        kept = f"; their WAL is in {found.kept}" if found.is_loss else ""
+        kept = f"; their WAL is in {found.kept}" if found.kept else ""
         _tell([f"this machine has {divergence.summary(found)} that the other one lacks{kept}"])
 
 
