@@ -20,7 +20,7 @@ from haop.model.authentication import ADMIN
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
 from haop.postgres.roles import READER
-from haop.project import STATE
+from haop.project import STATE, relation
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -37,6 +37,8 @@ def plan(cluster: Cluster) -> Record:
     root, spec = cluster.project.root, cluster.project.spec
     if not (state := Record.read(root)):
         raise Refused(f"the cluster in {root} was not made by haop adopt")
+    if follower := relation.follower_of(cluster.project.records):
+        raise Refused(f"{follower} follows this cluster", hint="first end that: haop follow --stop")
     if (lines := state.override) and override.is_written(lines) and override.is_for_hosts(lines):
         hint = "first return to this cluster: haop move --back"
         raise Refused(

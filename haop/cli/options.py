@@ -78,6 +78,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     unfinished.require_allowed(project, command, changing=bool(changing))
     if project.spec.follows and not {_command(ctx), _command(ctx).partition(" ")[0]} & _ON_A_FOLLOWER:
         hint = "run it on the machine that takes the writes; to take them here: haop promote"
+        unfinished.require_allowed(project, command, changing=True)  # a promotion that has begun
         raise Refused(f"this cluster follows another machine, so haop {_command(ctx)} does not work here", hint=hint)
     if project.is_home_foreign:
         raise Refused(

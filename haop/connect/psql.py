@@ -33,6 +33,8 @@ def choose(cluster: Cluster, role: NodeRole) -> str:
         NoPrimary: there is no primary, or two.
         Refused: no standby is streaming.
     """
+    if cluster.project.spec.follows:  # its only node
+        return cluster.project.spec.nodes[0].name
     status = cluster.engine.observe()
     if role is NodeRole.STANDBY:
         for node in status.standbys:

@@ -88,15 +88,15 @@ def describe(cluster: Cluster) -> Offer:
         )
     unfinished.require_allowed(project, "up", changing=True)
     if (own := relation.read(project.records)) and own.stage is not Stage.SOURCE:
-        raise Refused(f"it is the follower of {own.peer}", hint="name that machine")
+        raise Refused(f"it is the follower of {own.peer}", hint=f"haop status; name {own.peer} in the URL")
     require_guard_service(cluster)
     if not (primary := cluster.engine.observe().primary):
-        raise NoPrimary("it has no primary", hint="start it there: haop up")
+        raise NoPrimary("it has no primary", hint="start it: haop up")
     with cluster.connected(primary.name) as session:
         session.answer_seconds = 60
         size, limit = replication.total_database_bytes(session), session.execute(_LIMIT).fetchall()[0][0]
     if limit == "-1":
-        hint = "set max_slot_wal_keep_size in its haop.toml; then there: haop up"
+        hint = "set max_slot_wal_keep_size in its haop.toml; then: haop up"
         raise Refused("it would keep WAL without a limit while this machine is off", hint=hint)
     containers, link = cluster.runtime.containers(primary.name), link_of(project.spec)
     container = containers.inspect(primary.name) or {}
@@ -132,7 +132,7 @@ def admit(
     """
     project, offer = cluster.project, describe(cluster)
     if port != offer.port and (holder := port_holder(port)):
-        raise Refused(f"port {port} is in use by {holder}", hint="choose another one: --port")
+        raise Refused(f"port {port} is in use by {holder}", hint="free it; or repeat the command with --port")
     is_known, link = offer.follower_certificate == certificate, link_of(project.spec)
     peer = str(link.peer) if is_known and link and link.peer else offer.client and f"{offer.client}:{peer_port}"
     before = config_file.read(project)

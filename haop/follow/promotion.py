@@ -61,7 +61,8 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         hint = "while the primary works: haop switchover NODE; after it has failed: haop failover NODE"
         raise Refused("this cluster follows no other machine", hint=hint)
     if own.stage.claims_writes:
-        return Plan(Way.RESUME, own.peer, ("this machine takes the writes already",))
+        line = f"this machine takes the writes already; to move them, run haop promote on {own.peer}"
+        return Plan(Way.RESUME, own.peer, (line,) if own.stage is Stage.SOURCE else ())
     if own.stage is not Stage.FOLLOWER:
         return _plan_take_back(project, own, accept_loss=accept_loss)
     if cluster.engine.role_on_disk(name := project.spec.nodes[0].name) is None:
@@ -218,8 +219,8 @@ def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     if own.awaits_divergence and (primary := cluster.engine.observe().primary):
         fork = primary.server.forks[-1] if primary.server.forks else None
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
-        why = "this machine was promoted without it"
-        losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
+        loss = losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=relation.PROMOTED_ALONE)
+        losses.add(project, loss)
     _become_source(Cluster.of(load(project.root).whole))
 
 
@@ -272,8 +273,9 @@ def _become_source(whole: Cluster) -> None:
                 render.write(project, whole.stack())
                 applied.stage(project)
                 runtime.create({node.name: whole.services()[node.name]}, NO_PROGRESS.step)
-            runtime.data.fence(node.name)
-            runtime.data.readmit(node.name, rebuild=True)
+            if whole.engine.role_on_disk(node.name):  # its volume may be empty
+                runtime.data.fence(node.name)
+                runtime.data.readmit(node.name, rebuild=True)
     replacement.begin(project, COMMAND)
     relation.update(
         project.records, lambda own: replace(own, stage=Stage.SOURCE) if own.stage is Stage.PROMOTING else own

@@ -106,7 +106,9 @@ class Remote:
             if "No such command" in document["error"]:
                 return Refused(f"haop on {self.host} is too old", hint="install the same version on both machines")
             kind = Refused if document["exit_code"] in {2, 4} else CommandFailed
-            return kind(f"{self.host}: {document['error']}", hint=document["hint"])
+            is_no_project = re.match(r"no haop\.toml in|folder .* does not exist", document["error"])
+            hint = "correct the folder in the URL" if is_no_project else f"on {self.host}: {document['hint']}"
+            return kind(f"{self.host}: {document['error']}", hint=hint if is_no_project or document["hint"] else None)
         reason = error.message.partition(": ")[2]
         if "exit code 127" in error.message:
             return Refused(f"{self.login} has no command haop", hint="put it on the PATH of that user's login")

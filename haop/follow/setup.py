@@ -233,6 +233,8 @@ def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     if relation.stage_of(records_of(place.root)) is Stage.SUPERSEDED and not is_clone:
         yield "commits that only this machine has are discarded; their WAL is kept"
     yield f"open port {place.source.port} there and {link and link.port} here; each admits only the other machine"
+    if chosen.is_new and link and link.port != place.source.port:
+        yield f"port {place.source.port} is in use on this machine, so allow {link.port} in its firewall"
     yield f"while this machine is off, {host} keeps up to {offer.wal_limit} of WAL for it; no commit waits for it"
     if free is not None and free < offer.bytes * len(spec.nodes) * _DISK_FACTOR:
         yield f"{size(free)} are free: too little for the {len(spec.nodes)} nodes that run after haop promote"

@@ -10,6 +10,7 @@ from haop.model.text import elapsed, one_line, shortened
 from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, TEST, Alert, alert_of
 from haop.monitoring.observation import Observation
 from haop.project import Event
+from haop.project.relation import PROMOTED_ALONE
 
 TEST_ACTION = "notify test"
 FAILED_FAILOVER = "guard failover", "failed"
@@ -130,10 +131,13 @@ def resolved(
     """The message of an observed recovery; `span` is the begin and the end of the problem."""
     is_loss = alert is COMMITS_LOST  # its finding ends by `haop acknowledge`, which brings nothing back
     end = "closed by an operator" if is_loss else "solved"
+    lost = "those commits: haop has not brought them back" if is_loss else _loss(seen)
+    if PROMOTED_ALONE in finding.message:  # it also ends when the other machine returns, and counts them
+        end, lost = "closed", _loss(seen, "nothing, if the other machine has returned; else its last commits")
     lines = {
         "What": f"{end} after {elapsed(*span)}: {finding.message}",
         "Writes": writes(seen),
-        "Lost": "those commits: haop has not brought them back" if is_loss else _loss(seen),
+        "Lost": lost,
         "Do": _NOTHING,
     }
     return Message(
@@ -158,7 +162,7 @@ def writes(seen: Observation) -> str:
     }
     if verdict := next((text for code, text in verdicts.items() if code in codes), None):
         return verdict
-    if seen.source or not seen.primary:
+    if not seen.primary:
         return f"go to {seen.source}" if seen.source else "unknown: haop cannot query the primary"
     for finding in seen.findings:
         if finding.code in _WRITES_FAIL or (finding.code in DISK_FAILS and finding.node is None):

@@ -22,6 +22,7 @@ SILENT_SECONDS = 20.0
 BOOT_SECONDS = (
     15  # for which a source waits for its follower before it starts; templates/node/follower.sh has twice that
 )
+PROMOTED_ALONE = "this machine was promoted without it"  # why commits may be lost, until the other one has counted them
 _CONTACT = "contact.json"
 
 

@@ -54,6 +54,9 @@ def test_set_up_goes_on_after_each_kill(pair):
         assert not ((pair.second.folder / "haop.toml").exists() and pair.second.takes_writes)
     pair.follow()
     pair.second.await_notes({"first", *SET_UP})
+    pair.second.haop("down")  # the next test promotes it without the containers of its other nodes
+    pair.second.haop("up")
+    assert pair.second.haop("psql", "-XAtc", "SELECT pg_is_in_recovery()") == "t"
 
 
 @pytest.mark.parametrize("point", HAND_OVER)

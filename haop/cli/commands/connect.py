@@ -224,7 +224,7 @@ def dsn(
     if script is not None and (as_json or origin == "network"):
         raise Refused("--script prints a script for another machine", hint="omit --json and --from network")
     cluster = open_cluster(ctx)
-    of = chosen(cluster, database, username)
+    of, read = chosen(cluster, database, username), read or cluster.project.spec.follows
     target = ROUTES[route](cluster, read=read, network=origin == "network", show_password=show_password, of=of)
     if script is None:
         text = formats.FORMATS[form](target)

@@ -55,7 +55,7 @@ def follow(
       haop follow --stop
     """
     if stop and (source or port or dry_run):
-        raise Refused("--stop takes no URL, --port or --dry-run", hint="haop follow --stop")
+        raise Refused("--stop takes no URL, --port or --dry-run", hint="omit them; it asks before it changes anything")
     if serve:
         _serve(ctx, serve)
     elif stop:
@@ -97,7 +97,7 @@ def promote(
     cluster = open_cluster(ctx, changing=None if dry_run else promotion.COMMAND)
     plan = promotion.plan(cluster, accept_loss=accept_loss)
     if dry_run:
-        _print_plan("haop.promote/1", plan.lines, as_json=as_json)
+        _print_plan("haop.promote/1", plan.lines or ("complete the promotion",), as_json=as_json)
         return
     _tell(plan.lines)
     if plan.needs_word:
@@ -180,7 +180,7 @@ def _follow_again(ctx: typer.Context, port: int | None, *, dry_run: bool, yes: b
     try:
         root = project.find(options.folder(ctx))
     except Refused as error:
-        raise Refused("no source was given", hint=hint) from error
+        raise Refused("no first machine was named", hint=hint) from error
     own = _relation(project.load(root).root)
     if not own or own.stage.claims_writes:
         raise Refused("this cluster takes the writes" + (f"; {own.peer} is its follower" if own else ""), hint=hint)

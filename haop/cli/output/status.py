@@ -1,5 +1,6 @@
 """The cluster's status and findings, as text or as JSON. Pure."""
 
+import time
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -16,7 +17,7 @@ from haop.model.health import Health, short_image
 from haop.model.server import Role, version
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
-from haop.model.text import elapsed, one_line, seconds, size
+from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
 from haop.operations.status import Assessment
 from haop.project.relation import Contact, Stage
 
@@ -33,6 +34,7 @@ NODE_COLOURS = (
     "bright_magenta",
     "white",
 )
+_CONTACT_SECONDS = 6  # the machines exchange reports every 2 s
 
 
 def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
@@ -85,6 +87,8 @@ def _other_machine(contact: Contact | None) -> Iterator[Text]:
     if contact and contact.own.stage in verbs and not contact.own.is_ended:
         is_known = contact.lag_bytes is not None
         lag = f"{size(contact.lag_bytes)} and {seconds(contact.lag_seconds)} behind" if is_known else "lag unknown"
+        if (silence := time.time() - contact.seen_at) > _CONTACT_SECONDS:
+            lag = f"no contact for {elapsed_seconds(silence)}"
         yield Text.assemble((f"{verbs[contact.own.stage]} {one_line(contact.peer)}: ", "bold"), lag)
 
 
