@@ -111,6 +111,8 @@ def test_loss_is_reported_although_its_first_wal_was_removed(pair):
     stacks.docker("stop", source.container("link"))
     cluster = source.cluster
     support.sql(cluster, "db1", f"SELECT pg_drop_replication_slot('{FOLLOWER}')")
+    support.sql(cluster, "db1", "ALTER SYSTEM SET wal_keep_size = 0")
+    support.sql(cluster, "db1", "SELECT pg_reload_conf()")
     for number in range(3):
         source.write(f"recycled {number}")
         ((end,),) = support.sql(cluster, "db1", "SELECT pg_switch_wal()::text")
