@@ -3,7 +3,6 @@
 import pytest
 
 from haop.model.lsn import Lsn
-from haop.model.settings import FOLLOWER
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -37,6 +36,9 @@ def pair():
 
 
 def by_role(pair):
+    """The source and the follower."""
+    if not (pair.second.folder / "haop.toml").exists():
+        pair.follow()
     return sorted((pair.first, pair.second), key=lambda machine: machine.cluster.project.spec.follows)
 
 
@@ -110,14 +112,16 @@ def test_loss_is_reported_although_its_first_wal_was_removed(pair):
         machine.haop("acknowledge")
     stacks.docker("stop", source.container("link"))
     cluster = source.cluster
-    support.sql(cluster, "db1", f"SELECT pg_drop_replication_slot('{FOLLOWER}')")
+    ((segment,),) = support.sql(cluster, "db1", "SELECT pg_walfile_name(pg_current_wal_insert_lsn() + 1)")
+    support.sql(cluster, "db1", "ALTER SYSTEM SET max_slot_wal_keep_size = '32MB'")
     support.sql(cluster, "db1", "ALTER SYSTEM SET wal_keep_size = 0")
     support.sql(cluster, "db1", "SELECT pg_reload_conf()")
-    for number in range(3):
+    for number in range(6):
         source.write(f"recycled {number}")
         ((end,),) = support.sql(cluster, "db1", "SELECT pg_switch_wal()::text")
         cluster.engine.await_replay(Lsn.parse(end))
         support.sql(cluster, "db1", "CHECKPOINT")
+    assert (segment,) not in support.sql(cluster, "db1", "SELECT name FROM pg_ls_waldir()")
     source.power_off()
     follower.haop("promote", "--accept-loss", answer="y", code=3)
     source.boot()
