@@ -36,7 +36,8 @@ def plan(cluster: Cluster) -> Record:
     """
     root, spec = cluster.project.root, cluster.project.spec
     if not (state := Record.read(root)):
-        raise Refused(f"the cluster in {root} was not made by haop adopt")
+        back = "first return to one machine: haop move --back" if spec.hosts and spec.adopted_service else None
+        raise Refused(f"the cluster in {root} was not made by haop adopt", hint=back)
     if follower := relation.follower_of(cluster.project.records):
         raise Refused(f"{follower} follows this cluster", hint="first end that: haop follow --stop")
     if (lines := state.override) and override.is_written(lines) and override.is_for_hosts(lines):

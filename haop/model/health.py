@@ -37,7 +37,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
     """Every difference between the servers and `haop.toml`."""
     findings = [
         *_fences(status),
-        *(() if spec.follows else _primaries(status)),
+        *(() if spec.follows else _primaries(spec, status)),
         *_missing_folder(status),
         *_mismatches(spec, status),
         *_durability(spec, status),
@@ -72,7 +72,7 @@ def _fences(status: ClusterStatus) -> Iterator[Finding]:
         )
 
 
-def _primaries(status: ClusterStatus) -> Iterator[Finding]:
+def _primaries(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     primaries = status.primaries[::-1]
     if status.refusing_primary:
         return  # reported by its own finding
@@ -84,7 +84,8 @@ def _primaries(status: ClusterStatus) -> Iterator[Finding]:
             code="no-primary",
             severity=Severity.ERROR,
             message="no node accepts writes",
-            hint="start the stopped nodes: haop up; if the primary's machine or disk is lost: haop failover",
+            hint=("Patroni may promote a standby within a minute; else " if spec.hosts else "")
+            + "start the stopped nodes: haop up; if the primary's machine or disk is lost: haop failover",
         )
     elif not primaries:
         yield Finding(code="no-primary", severity=Severity.ERROR, message="no node answers", hint="haop up")

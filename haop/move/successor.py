@@ -1,5 +1,6 @@
 """The project of the cluster that replaces the old one."""
 
+import tomllib
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -9,6 +10,7 @@ from pathlib import Path
 from haop.adoption import hand_over as service
 from haop.backup.config import Archive
 from haop.cluster import Cluster
+from haop.docker.containers import Containers
 from haop.errors import Refused
 from haop.model.config.endpoint import TABLE as ENDPOINT
 from haop.move import configuration, image, services
@@ -39,6 +41,8 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     """
     if folder == old.project.root:
         raise Refused("that is this cluster", hint="name another folder")
+    if old.project.spec.adopted_service and folder == old.project.root.parent:
+        raise Refused("that is the application's folder", hint="name a new folder inside it: haop move on-hosts")
     if follower := relation.follower_of(old.project.records):
         raise Refused(f"{follower} follows this cluster, and could not follow several hosts", hint="haop follow --stop")
     service.require_lines(old.project)
@@ -57,6 +61,8 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
         old.runtime.check_image()
         image.require_usable(old)
         files, invalid = configuration.files(old.project, folder, options)
+        if old.deployment.has_service_network:  # this machine may be one of the hosts
+            _require_free_name(tomllib.loads(files[CONFIG])["cluster"]["name"])
         project = write_project(folder, files)
     else:
         raise Refused("which hosts?", hint="name each: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1")
@@ -95,6 +101,13 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
     return replace(new, project=load(new.project.root), reasons={**new.reasons, **reasons})
 
 
+def _require_free_name(name: str) -> None:
+    try:
+        Containers(name, "of no cluster").check_all()
+    except Refused as error:
+        raise Refused(error.message, hint="the folder names the new cluster: choose another one") from error
+
+
 def _require_successor(project: Project, old: Cluster, options: InitOptions) -> None:
     """Refuse a folder that has another cluster."""
     same = project.spec.hosts and project.secrets().admin_password == old.secrets.admin_password
@@ -104,5 +117,6 @@ def _require_successor(project: Project, old: Cluster, options: InitOptions) -> 
     if not same:
         raise Refused(f"{project.root} has another cluster", hint="name a folder that does not exist yet")
     if options.hosts and project.spec.hosts and hosts_spec(options).machines != project.spec.hosts.machines:
-        hint = "omit --host to use these; to start over, delete that folder: haop down --volumes there, then rm -r"
+        remove = "haop down --volumes there, then rm -r" if project.stack.exists() else "nothing runs from it yet"
+        hint = f"omit --host to use these; to start over, delete that folder: {remove}"
         raise Refused(f"{project.root} has other hosts", hint=hint)

@@ -13,7 +13,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.config.table import nearest
 from haop.operations import render
-from haop.project import CONFIG, ENV, Project, applied, certificates, cluster_id, load
+from haop.project import CONFIG, ENV, Project, applied, certificates, cluster_id, load, moved
 from haop.project.audit import record
 from haop.runtimes.compose import applied_volume
 from haop.runtimes.hosts import shared_files
@@ -64,6 +64,8 @@ def join(folder: Path, name: str | None = None) -> Joined:
 
 def _provide_service(cluster: Cluster, folder: Path) -> None:
     assert isinstance(cluster.runtime, HostsRuntime)
+    if moved.arrival(cluster.project) or moved.departure(cluster.project):  # its service would cut the application off
+        raise Refused(f"{cluster.project.spec.name} takes no writes, because of a move", hint="see where: haop status")
     if cluster.runtime.has_newer_secrets():
         raise Refused(shared_files.BEHIND, hint=shared_files.TAKE_OVER)
     cluster.runtime.admit()

@@ -149,15 +149,15 @@ def test_containers_of_the_stack_keep_their_addresses(haop, folder):
         assert haop("-C", "new", "up").code == 0
         serves(new)
 
-        support.sql(new, support.primary_of(new), "ALTER ROLE haop_pooler NOLOGIN")
-        new.runtime.stop("pooler-h1")
-        new.runtime.start(new.sidecar("pooler-h1"))
-        assert "pooler-refused" in haop("-C", "new", "status", "--json").out
-
         config = new.project.root / "haop.toml"
         config.write_text(re.sub(r"(?m)^(network|aliases) = .*", "", config.read_text()))
         assert haop("-C", "new", "up", "--yes").code == 0
         assert not stacks.leftovers(f"{new.project.spec.name}-endpoint")
+
+        support.sql(new, support.primary_of(new), "ALTER ROLE haop_pooler NOLOGIN")
+        new.runtime.stop("pooler-h1")
+        new.runtime.start(new.sidecar("pooler-h1"))
+        assert "pooler-refused" in haop("-C", "new", "status", "--json").out
     stacks.try_docker("network", "rm", name)
 
 

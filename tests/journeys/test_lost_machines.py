@@ -70,9 +70,13 @@ def lose(site, host, shell, client):
 
 
 def move(site, client):
+    hosts = [f"--host={host.option}" for host in site.hosts]
+    for taken in (".", "miniflux"):  # the application's folder, and the name of its Compose project
+        site.shells[0].haop("move", taken, *hosts, "--yes", code=2)
+        assert not (site.shells[0].folder / taken / "haop.toml").exists()
     Shell(site.hosts[2], "/").run("docker", "rmi", IMAGE)  # only the first host has it
     with writing(client, "move", site.acknowledged):
-        site.shells[0].haop("move", NEW, *(f"--host={host.option}" for host in site.hosts), "--yes")
+        site.shells[0].haop("move", NEW, *hosts, "--yes")
     assert site.acknowledged <= client.read()
 
 
@@ -148,9 +152,9 @@ def test_move_back_returns_the_service_with_every_write(site):
 @pytest.mark.soak_only
 def test_move_of_5_gb_under_load_stops_writes_for_at_most_10_s(site):
     """The gap is the longest time between two commits of the application, by the server's clock."""
-    first, pgbench = site.shells[0], ("pgbench", "--username=miniflux", "--host=db", "--no-vacuum")
+    first, pgbench = site.shells[0], ("pgbench", "--username=miniflux", "--host=db", "--no-vacuum", "miniflux")
     fill = ("docker", "compose", "exec", "-T", "db", "pgbench", "--username=miniflux", "--initialize", "--scale=340")
-    client = adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp"))
+    client = adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp", "miniflux"))
     sql(first, "ALTER TABLE categories ADD at timestamptz DEFAULT clock_timestamp()")
     password = re.search(r"POSTGRES_PASSWORD\W+(\w+)", (first.folder / COMPOSE_FILE).read_text())[1]
     load = f"while :; do PGPASSWORD={password} {' '.join(pgbench)} --client=4 --rate=100 --time=3600; sleep 0.1; done"

@@ -144,7 +144,7 @@ def start_load(shell):
     """100 commits a second through `db`, whenever it takes them."""
     password = re.search(r"POSTGRES_PASSWORD\W+(\w+)", (shell.folder / COMPOSE_FILE).read_text())[1]
     pgbench = f"PGPASSWORD={password} pgbench --username=miniflux --host=db --no-vacuum --rate=100 --time=3600"
-    loop = f"echo 'INSERT INTO beats DEFAULT VALUES' >/tmp/f; while :; do {pgbench} --file=/tmp/f; sleep 0.1; done"
+    loop = f"echo 'INSERT INTO beats DEFAULT VALUES' >/tmp/f; while :; do {pgbench} -f /tmp/f miniflux; sleep 0.1; done"
     shell.run("docker", "run", "--detach", "--network=miniflux_default", "--entrypoint=sh", IMAGE, "-c", loop)
 
 
@@ -190,7 +190,7 @@ def test_figures_at_5_gb_with_a_round_trip_of_40_ms(site):
     """All times are those of commits, and the two hosts have one clock."""
     (h1, h2), (first, second) = site.hosts, site.shells
     fill = ("docker", "compose", "exec", "-T", "db", "pgbench", "--username=miniflux", "--initialize", "--scale=340")
-    adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp"))
+    adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp", "miniflux"))
     sql(first, "CREATE TABLE beats (at float8 DEFAULT extract(epoch FROM clock_timestamp()))")
     with h2.latency_to(h1, 0.04):
         plain = seconds_of_pg_basebackup(first, second)

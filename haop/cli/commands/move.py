@@ -60,6 +60,7 @@ def move(
     Examples:
       haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
           --host h3=ssh://ops@h3,10.0.0.3
+      haop move on-hosts --host ...   in the folder of an adopted application
       haop move --back
     """
     from haop.cluster import Cluster
@@ -223,7 +224,8 @@ def _confirm(question: str, *, assume: bool) -> None:
     try:
         confirm(question, assume=assume)
     except Refused as error:
-        raise Refused(error.message, hint="to move: repeat it, or --yes; nothing has changed for clients") from error
+        hint = "nothing has changed for clients; to move: repeat it, or --yes; to give up, in the new folder: haop down"
+        raise Refused(error.message, hint=hint) from error
 
 
 def _counterpart(cluster: "Cluster") -> "Cluster":
@@ -235,5 +237,6 @@ def _counterpart(cluster: "Cluster") -> "Cluster":
 
     departure, arrival = moved.departure(cluster.project), moved.arrival(cluster.project)
     if not (departure or arrival):
-        raise Refused("this cluster has not moved", hint="haop up")
+        hint = "run it in the folder of the cluster to return to" if cluster.project.spec.hosts else "haop up"
+        raise Refused("this cluster has not moved", hint=hint)
     return Cluster.of(project.load(Path(departure.to if departure else arrival.origin if arrival else "")))
