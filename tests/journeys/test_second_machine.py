@@ -152,13 +152,14 @@ def seconds_of_pg_basebackup(first, second):
     """From the primary to the second host, through a plain forwarder."""
     name, project = first.status()["cluster"], load(first.folder / OLD)
     config = "listen l\n bind :6000\n timeout connect 9s\n server s db1.replication:5432\n"
-    script = 'printf %s "$0" >/tmp/c; sleep 3; exec haproxy -f /tmp/c'
+    haproxy = "/opt/haproxy/haproxy --library-path /opt/haproxy/lib /opt/haproxy/program"
+    script = f'printf %s "$0" >/tmp/c; sleep 3; exec {haproxy} -f /tmp/c'
     proxy = first.run("docker", "inspect", "--format={{.Config.Image}}", "miniflux-db-1")
     first.run("docker", "run", "-d", "--name=plain", "-p6000:6000", "--entrypoint=sh", proxy, "-c", script, config)
     first.run("docker", "network", "connect", f"{name}-replication", "plain")
     time.sleep(5)
     secrets, begun = project.secrets(), time.monotonic()
-    source = f"host={first.host.address} port=6000 user={secrets.replication_user} sslmode=require"
+    source = f"host={first.host.address} port=6000 user={secrets.replication_user} sslmode=require connect_timeout=9"
     backup = ("--entrypoint=pg_basebackup", "--volume=/copy", IMAGE, "-D", "/copy/data", "-c", "fast", "-d", source)
     second.run("docker", "run", "--name=copy", "--env=PGPASSWORD", *backup, PGPASSWORD=secrets.replication_password)
     seconds = time.monotonic() - begun
@@ -192,10 +193,11 @@ def test_figures_at_5_gb_with_a_round_trip_of_40_ms(site):
     fill = ("docker", "compose", "exec", "-T", "db", "pgbench", "--username=miniflux", "--initialize", "--scale=340")
     adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp", "miniflux"))
     sql(first, "CREATE TABLE beats (at float8 DEFAULT extract(epoch FROM clock_timestamp()))")
+    h2.run("iptables", "-I", "FORWARD", "-i", "far", "-j", "ACCEPT")  # Docker's rules would drop the delayed packets
+    h2.run("iptables", "-t", "raw", "-I", "PREROUTING", "-i", "far", "-j", "CT", "--notrack")
     with h2.latency_to(h1, 0.04):
-        plain = seconds_of_pg_basebackup(first, second)
-        minutes, seconds = re.search(r"ok clone the source to db1 +(?:(\d+) ?m\w* )?([\d.]+) s", follow(site)).groups()
-        clone = 60 * int(minutes or 0) + float(seconds)
+        plain = seconds_of_pg_basebackup(first, Shell(h2, "/"))
+        clone = float(re.search(r"ok clone the source to db1 +([\d.]+) s", follow(site))[1])
         print(f"the clone took {clone:.1f} s, pg_basebackup {plain:.1f} s")
         for shell in site.shells:
             start_load(shell)

@@ -323,7 +323,8 @@ class ComposeRuntime(Runtime):
     def state(self, name: str) -> ServiceState:
         """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
         if is_node(self._spec, name) and self.stack.fence.has_just_exited(name):
-            return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
+            with suppress(HaopError):  # its container may have been removed since
+                return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
         if found is None:
             has_volume = self.stack.containers.volume_exists(name)
