@@ -13,7 +13,7 @@ from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
 from haop.follow import channel, configuration, divergence
-from haop.follow.follower import engine_of, stop_resting
+from haop.follow.follower import stop_resting
 from haop.follow.link import GUARD_SOCKET
 from haop.model.service import State
 from haop.model.status import Reachable
@@ -21,7 +21,7 @@ from haop.postgres import control
 from haop.project import guard_hold, locks, relation, unfinished
 from haop.project.audit import audited, record
 from haop.project.relation import Divergence, Relation, Stage
-from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.progress import Progress
 from haop.unreplicated.findings import for_switchover
 from haop.unreplicated.survey import survey
 
@@ -182,8 +182,9 @@ def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[
             with suppress(HaopError), cluster.connected(primary.name) as session:  # the shutdown would wait for them
                 session.execute(f"SELECT pg_terminate_backend(active_pid) {_LOGICAL_SLOTS}")
             with suppress(HaopError):  # the control file says how it has ended
-                engine_of(cluster).retire(NO_PROGRESS)
-        for node in project.spec.nodes:  # also after a kill of the guard
+                cluster.engine.stop(primary.name)
+        # Writes wait for the answer, so the standbys are fenced after it; only this guard could promote one.
+        for node in [primary] if primary else project.spec.nodes:
             if (found := runtime.state(node.name)).state is not State.ABSENT and not found.fenced:
                 runtime.data.fence(node.name)
     ended = control.parse(runtime.data.read(former, control.PATH) or b"") if former else None

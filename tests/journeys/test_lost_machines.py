@@ -156,7 +156,7 @@ def test_move_of_5_gb_under_load_stops_writes_for_at_most_10_s(site):
     fill = ("docker", "compose", "exec", "-T", "db", "pgbench", "--username=miniflux", "--initialize", "--scale=340")
     client = adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp", "miniflux"))
     sql(first, "ALTER TABLE categories ADD at timestamptz DEFAULT clock_timestamp()")
-    password = re.search(r"POSTGRES_PASSWORD\W+(\w+)", (first.folder / COMPOSE_FILE).read_text())[1]
+    password = re.search(r"POSTGRES_PASSWORD=(\S+)", (first.folder / COMPOSE_FILE).read_text())[1]
     load = f"while :; do PGPASSWORD={password} {' '.join(pgbench)} --client=4 --rate=100 --time=3600; sleep 0.1; done"
     first.run("docker", "run", "--detach", "--network=miniflux_default", "--entrypoint=sh", IMAGE, "-c", load)
     move(site, client)

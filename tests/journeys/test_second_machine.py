@@ -142,7 +142,7 @@ def counted(shell, kept):
 
 def start_load(shell):
     """100 commits a second through `db`, whenever it takes them."""
-    password = re.search(r"POSTGRES_PASSWORD\W+(\w+)", (shell.folder / COMPOSE_FILE).read_text())[1]
+    password = re.search(r"POSTGRES_PASSWORD=(\S+)", (shell.folder / COMPOSE_FILE).read_text())[1]
     pgbench = f"PGPASSWORD={password} pgbench --username=miniflux --host=db --no-vacuum --rate=100 --time=3600"
     loop = f"echo 'INSERT INTO beats DEFAULT VALUES' >/tmp/f; while :; do {pgbench} -f /tmp/f miniflux; sleep 0.1; done"
     shell.run("docker", "run", "--detach", "--network=miniflux_default", "--entrypoint=sh", IMAGE, "-c", loop)
