@@ -1,5 +1,9 @@
 """After a kill at any step at most one cluster takes writes, and the hint leads out."""
 
+import re
+from types import SimpleNamespace
+from unittest.mock import patch
+
 import pytest
 
 from haop.model.lsn import Lsn
@@ -49,6 +53,19 @@ def follow_hint(machine):
     machine.haop(command or "promote", "--yes")
 
 
+@pytest.mark.parametrize(
+    ("function", "result", "reason"),
+    [
+        ("haop.docker.engine.architecture", "riscv64", "has the architecture riscv64"),
+        ("shutil.disk_usage", SimpleNamespace(free=2**20), "the clone needs"),
+    ],
+)
+def test_unfit_machine_is_refused_before_anything_is_written(pair, haop, folder, *, function, result, reason):
+    with patch(function, return_value=result):
+        done = haop(*pair.command)
+    assert (done.code, reason in done.err, [*folder.iterdir()]) == (2, True, []), done.err
+
+
 def test_set_up_goes_on_after_each_kill(pair):
     for point in SET_UP:
         interrupt(("-C", pair.second.folder, *pair.command), point)
@@ -74,6 +91,21 @@ def test_hand_over_goes_on_after_a_kill(pair, point):
     source.await_notes(follower.notes())
     for machine in (source, follower):
         machine.await_finding(None)
+
+
+def test_follower_behind_nat_streams_and_its_hand_over_is_refused_before_writes_stop(pair):
+    source, follower = by_role(pair)
+    config = source.folder / "haop.toml"
+    before = config.read_text()
+    config.write_text(re.sub(r"(?m)^peer = .*", "", before))
+    source.haop("up", "--yes")
+    follower.await_finding(None)
+    assert "cannot reach this machine" in follower.transcript("promote", "--yes", code=2).stderr
+    source.write("without a way back")
+    follower.await_notes(source.notes())
+    config.write_text(before)
+    source.haop("up", "--yes")
+    follower.await_notes(source.notes())
 
 
 def test_source_takes_the_writes_back_after_a_kill(pair):
