@@ -32,6 +32,7 @@ from tests.pooler.support import pooler_table
 from tests.support import Quiet
 
 # The fields of a drill report that become metrics. A real drill's values would vary on a busy machine.
+OF_A_FOLLOWER = ("haop_follower_lag_bytes", "haop_follower_lag_seconds", "haop_other_machine_seen_timestamp_seconds")
 REPORT = {"verdict": "passed", "write_recovery_seconds": 0.25, "lost_writes": 0}
 
 
@@ -103,8 +104,8 @@ def assert_every_metric_has_a_series(shop: Cluster) -> None:
 
 
 def unavailable_metrics(shop: Cluster) -> set[str]:
-    """The metrics that this build of PostgreSQL cannot have."""
-    return set() if shop.runtime.tls else {"haop_certificate_expiry_timestamp_seconds"}
+    """The metrics that this build of PostgreSQL cannot have, and those that need a second machine."""
+    return {*OF_A_FOLLOWER, *(() if shop.runtime.tls else ("haop_certificate_expiry_timestamp_seconds",))}
 
 
 def assert_every_expression_has_a_series(shop: Cluster) -> None:

@@ -17,7 +17,14 @@ from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import monitored, own_series
 
 # These exist only after a failover, with a pooler or with a finding; the reports of drills are on other machines.
-ABSENT = ("haop_last_failover", "haop_pooler", "haop_finding", "haop_last_drill")
+ABSENT = (
+    "haop_follower_",
+    "haop_other_machine_",
+    "haop_last_failover",
+    "haop_pooler",
+    "haop_finding",
+    "haop_last_drill",
+)
 
 
 @pytest.fixture(scope="module")
