@@ -8,6 +8,7 @@ A feature is a package. The core imports these of its modules, if they exist, an
 - `watcher.py`, with `settings()`: what it adds to the watcher of each host.
 """
 
+from functools import cache
 from importlib import import_module
 from importlib.util import find_spec
 from types import ModuleType
@@ -34,7 +35,12 @@ FEATURES = [
 
 def modules(name: str) -> list[ModuleType]:
     """The module with that name of each feature that has one."""
-    return [import_module(f"{feature}.{name}") for feature in FEATURES if find_spec(f"{feature}.{name}")]
+    return [module for feature in FEATURES if (module := _module(f"{feature}.{name}"))]
+
+
+@cache  # each search for a module that does not exist reads the disk
+def _module(name: str) -> ModuleType | None:
+    return import_module(name) if find_spec(name) else None
 
 
 def sidecar_kinds() -> list[type[Sidecar]]:

@@ -267,6 +267,11 @@ class Containers:
         own, process = self.cached_id(service), self._init_pids.get(service)
         return bool(own and process and not kernel.belongs_to(process, own))
 
+    def init_process_runs(self, service: str) -> bool:
+        """Whether this kernel has the init process from the last inspection."""
+        own, process = self._ids.get(service), self._init_pids.get(service)
+        return bool(own and process and kernel.belongs_to(process, own))
+
     def is_frozen(self, service: str) -> bool:
         """Whether the container's cgroup is frozen; False if containers are not visible to this kernel."""
         own, process = self.cached_id(service), self._init_pids.get(service)

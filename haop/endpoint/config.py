@@ -101,6 +101,7 @@ class PrimaryEndpoint(Sidecar):
             user=_USER,
             reloads=True,
             reaps=True,
+            relays=True,
             stop_signal="SIGINT",
             is_guest=bool(self.guest_of),
             address=self.settings.listen,

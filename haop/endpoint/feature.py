@@ -157,7 +157,7 @@ class EndpointSupervisor:
         """The endpoints that are due for a restart."""
         for name in [name for name, due in self._due.items() if due <= now]:
             self._due[name] = now + _PROBE_SECONDS
-            if self.exit_reason(name):
+            if not self._cluster.runtime.still_runs(name) and self.exit_reason(name):
                 self._due[name] = now + self._backoff[name]
                 self._backoff[name] = min(2 * self._backoff[name], _MAX_BACKOFF_SECONDS)
                 yield name

@@ -100,6 +100,7 @@ class Pooler(Sidecar):
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             stop_signal="SIGINT",
             reaps=True,
+            relays=True,
         )
 
 

@@ -109,6 +109,9 @@ class Runtime(Protocol):
     def frozen(self, name: str) -> bool:
         """Whether all processes of a node are frozen, according to the kernel; False if unknown. Cheap to call."""
 
+    def still_runs(self, name: str) -> bool:
+        """Whether the kernel has the process that `state` found last; False if unknown. Cheap to call."""
+
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove the resources from `create`, once all services are stopped; with `volumes`, also their data."""
 

@@ -7,11 +7,6 @@ announce() {
     log_line LOG "the data are in the cluster of haop, and stay after docker compose down --volumes; to start with an empty database: haop adopt --afresh"
     # haop has put that file there: "ADDRESS TIME". Until that time only the client with that address is admitted.
     if [ -e "$HAOP_SECRETS/admit" ]; then cp "$HAOP_SECRETS/admit" "$HAOP_STATE/"; fi
-    # A line that the guard has left with `say`; only this script's output is the container's log.
-    while script_is_running; do
-        if mv "$HAOP_STATE/say" "$HAOP_STATE/said" 2>/dev/null; then log_line WARNING "$(cat "$HAOP_STATE/said")"; fi
-        sleep 2
-    done &
 }
 
 # Docker reports this container's stop signal to the guard, which calls `stopping` until it calls `stopped`.
@@ -37,5 +32,5 @@ await_nodes() {
 
 stopping() { : >"$HAOP_STATE/stopping"; }
 stopped() { printf '%s\n' "$1" >"$HAOP_STATE/stopped"; }
-say() { printf '%s\n' "$1" >"$HAOP_STATE/say"; }
+say() { printf '%s\n' "$1" >"$HAOP_STATE/say"; } # for follow.lua: only the service's own output is the container's log
 admit() { rm -f "$HAOP_STATE/admit"; }

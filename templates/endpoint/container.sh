@@ -11,6 +11,14 @@ copy_secrets() {
     done
 }
 
+follow_secrets() {  # one cheap program in each round, unless a file has changed
+    copied=
+    while sleep 2; do
+        found=$(stat -Lc '%n %i %s %z' "$HAOP_PRIVATE"/* 2>&1) || true
+        if [ "$found" != "$copied" ] && copy_secrets; then copied=$found; fi
+    done
+}
+
 link_clients() {
     for program in createdb createuser dropdb dropuser pg_dump pg_dumpall pg_restore psql reindexdb vacuumdb; do
         ln -sf "${0%/*}/client.sh" "/usr/local/sbin/$program" || return 0
@@ -38,6 +46,6 @@ if [ "$(id -u)" = 0 ]; then
     copy_secrets
     link_clients
     if [ -e /haop-admit ]; then install -m 0644 /haop-admit "$HAOP_SECRETS/admit"; rm /haop-admit; fi
-    while sleep 2; do copy_secrets || true; done &
+    follow_secrets &
     become 65534:65534 sh "$0"
 fi

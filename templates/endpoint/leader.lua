@@ -64,12 +64,13 @@ local function has_unconfirmed_primary()
     end
 end
 
-local function watch_leader()
+local function watch_leader(update)
     local misses = 0
     while true do
         local confirmed = leader_in_etcd() or leader_of_patroni()
         misses = confirmed and 0 or misses + 1
         if confirmed or misses >= MISSES then leader = confirmed end
+        update()
         local asked_at = now()
         repeat core.msleep(50) until now() - asked_at > ASK_SECONDS or has_unconfirmed_primary()
     end

@@ -6,7 +6,10 @@ serve() {
     if [ "$in_container" ] && [ -d /opt/haproxy ]; then set -- /opt/haproxy/haproxy --library-path /opt/haproxy/lib /opt/haproxy/program; fi
     if [ ! -x "$1" ]; then log_line FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
     mkdir -p "$HAOP_STATE"
+    end_watchers
     rm -f "$HAOP_STATE"/*
+    mkfifo "$HAOP_STATE/nodes.pipe"
+    trap end_watchers EXIT
     if [ "${HAOP_LEADER_KEY:-}" ]; then note_start; fi
     cd "${0%/*}"
     watch_nodes &
@@ -51,7 +54,7 @@ run_haproxy() {  # its command; returns if it ends by itself
 hold() { echo "$(($(date +%s) + $1))" >"$HAOP_STATE/hold"; }
 resume() { rm -f "$HAOP_STATE/hold"; }
 forget() { date +%s >"$HAOP_STATE/forget"; }
-check() { query 127.0.0.1 "$HAOP_PORT" 'SELECT pg_is_in_recovery()'; }
+check() { query 127.0.0.1 "$HAOP_PORT" -c 'SELECT pg_is_in_recovery()'; }
 # Docker does not restart a container that `docker kill` has ended.
 crash() { if [ "$in_container" ]; then kill -s KILL -- -1; fi; }
 died() { if [ -s "$HAOP_STATE/died" ]; then echo "$(($(date +%s) - $(cat "$HAOP_STATE/died")))"; fi; }

@@ -1,19 +1,10 @@
-# --- A session on each node, which writes the node's role to a file for follow.lua.
+# --- A session on each node, which writes the node's role to a file whenever follow.lua asks through a named pipe.
 
-# Reports ten times a second, and each change at once. A standby that has lost its primary may be promoted at any moment, so
-# for writers it is polled more often for a while. Each COMMIT releases the snapshot, which would block vacuum.
-alone_seconds=0.003
-if [ "${HAOP_LEADS_TO:-}" = standby ]; then alone_seconds=0.025; fi
-watch() {  # expressions for the node's address and port
-    printf '%s' "DO \$\$DECLARE is_now text; was text; beat int := 0; changed timestamptz; reported timestamptz; BEGIN LOOP
-is_now := CASE WHEN (pg_stat_file('FENCED.txt', true)).size IS NOT NULL THEN 'fenced 0'
-WHEN NOT pg_is_in_recovery() THEN 'primary ' || left(pg_walfile_name(pg_current_wal_lsn()), 8)
-WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby 0' ELSE 'alone 0' END;
-IF is_now IS DISTINCT FROM was THEN was := is_now; changed := now(); reported := 'epoch'; END IF;
-IF now() - reported > '90 ms' THEN beat := beat % 1000 + 1; reported := now();
-RAISE INFO 'role: % % % %', is_now, $1, beat; END IF;
-PERFORM pg_sleep(CASE WHEN is_now LIKE 'primary%' THEN 0.1 WHEN is_now LIKE 'alone%' AND now() - changed < '10 s' THEN $alone_seconds ELSE 0.025 END);
-COMMIT; END LOOP; END\$\$"
+# The position shows whether clients write. The time makes each report differ from the last one.
+report_statement() {  # the node's name, expressions for its address and port
+    printf '%s' "PREPARE report AS SELECT '$1', CASE WHEN (pg_stat_file('FENCED.txt', true)).size IS NOT NULL THEN 'fenced 0 0'
+WHEN NOT pg_is_in_recovery() THEN 'primary ' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || ' ' || pg_current_wal_lsn()
+WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby 0 0' ELSE 'alone 0 0' END, $2, extract(epoch FROM now())"
 }
 
 ip_address() {  # of a host; empty while its name is unknown. A host with a name listens on IPv4 only
@@ -34,52 +25,59 @@ client_certificate() {
     if [ -f "$HAOP_SECRETS/client.pem" ]; then printf ' %s=%s' sslcert "$HAOP_SECRETS/client.pem" sslkey "$HAOP_SECRETS/client.pem"; fi
 }
 
-query() {  # host, port, statement
-    PGPASSWORD=$(cat "$HAOP_SECRETS/password") "$(find_psql)" -XAtqw -v VERBOSITY=terse -c "$3" \
-        -d "host=$1 port=$2 user=$(quoted "$HAOP_MONITOR_USER") dbname=postgres application_name=haop_endpoint connect_timeout=2
-        keepalives_idle=2 keepalives_interval=1 keepalives_count=3$(auth_options)$(client_certificate)"
+query() {  # host, port, arguments of psql
+    place="host=$1 port=$2"
+    shift 2
+    PGPASSWORD=$(cat "$HAOP_SECRETS/password") "$(find_psql)" -XAtqw -F ' ' -v VERBOSITY=terse -v ON_ERROR_STOP=1 "$@" \
+        -d "$place user=$(quoted "$HAOP_MONITOR_USER") dbname=postgres application_name=haop_endpoint connect_timeout=2
+        keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000$(auth_options)$(client_certificate)"
 }
 
-record_role() {  # the file of a node, its name; reads psql's output. Prints the error that ended the session
-    role='' error=''
-    while read -r line && script_is_running; do
-        case $line in
-            *' role: '*) role=${line#* role: } error='' report=$role ;;
-            *) error=${error:-$line} report=gone ;;  # a warning, as of a changed collation, is followed by the next report
-        esac
-        echo "$2 $report" >"$1" || true
-    done
-    echo "$2 gone" >"$1" || true
-    case $role in primary*) resume ;; esac
-    printf '%s' "$error"
+# Reports once, then runs the requests on its input. Succeeds if follow.lua has closed the pipe.
+report_roles() {  # the number of a node, its name, host, port
+    query "$3" "$4" -c "$(report_statement "$2" "$(reported_place "$3" "$4")")" -c "\\o $1" -c 'EXECUTE report' -c '\o' -f -
 }
 
-watch_node() {  # the file of a node, its name
-    failures=0 problem=
-    while script_is_running; do
+watch_node() {  # the number of a node, its name
+    cd "$HAOP_STATE"
+    attempts=0 failures=0 problem=
+    # Opening the pipe waits until follow.lua wants reports.
+    while script_is_running && exec <"$1.pipe"; do
         place=$(awk -v name="$2" '$1 == name { print $2, $3 }' "$HAOP_SECRETS/nodes")
-        if [ "$place" ]; then
-            begun=$(date +%s)
-            statement=$(watch "$(reported_place "${place% *}" "${place#* }")")
-            why=$(query "${place% *}" "${place#* }" "$statement" 2>&1 | record_role "$@") || true
-            if [ "$why" != "$problem" ]; then log_line LOG "no session on $2: $why"; fi
-            if [ "$(($(date +%s) - begun))" -gt 3 ]; then failures=0 problem=; else failures=$((failures + 1)) problem=$why; fi
+        begun=$(date +%s) attempts=$((attempts + 1)) why='' is_closed=
+        if [ "$place" ] && why=$(report_roles "$@" "${place% *}" "${place#* }" 2>&1); then is_closed=yes; fi
+        read -r _ role _ <"$1" || role=
+        echo "$2 gone $attempts" >"$1" || true
+        if [ "$is_closed" ]; then continue; fi
+        if [ "$role" = primary ]; then resume; fi
+        # A warning at the login, as of a changed collation, is not the reason.
+        if [ "$why" != "$problem" ] && [ "$why" ]; then
+            log_line LOG "no session on $2: $(printf '%s\n' "$why" | sed -n '/^WARNING/d; s/^psql:<stdin>:[0-9]*: //; p; q')"
         fi
+        if [ "$(($(date +%s) - begun))" -gt 3 ]; then failures=0 problem=; else failures=$((failures + 1)) problem=$why; fi
         # Each attempt takes processor time from a promotion.
         if [ "$place" ] && [ "$failures" -lt 40 ]; then sleep 0.25; else sleep 1; fi
     done
 }
 
-watch_nodes() {  # also the nodes that `haop up` adds: a restart would disconnect all clients
+# follow.lua writes a line to nodes.pipe if `haop up` has changed the nodes: a restart would disconnect all clients.
+watch_nodes() {
     known=' ' count=0
-    while script_is_running; do
+    while script_is_running && [ -p "$HAOP_STATE/nodes.pipe" ]; do
         while read -r name _; do
             case $known in *" $name "*) continue ;; esac
             known="$known$name " count=$((count + 1))
+            mkfifo "$HAOP_STATE/$count.pipe"
             echo "$name gone" >"$HAOP_STATE/$count"
-            watch_node "$HAOP_STATE/$count" "$name" </dev/null &
+            watch_node "$count" "$name" </dev/null &
         done <"$HAOP_SECRETS/nodes"
-        sleep 1
+        read -r _
+    done <>"$HAOP_STATE/nodes.pipe"
+}
+
+end_watchers() {  # those that wait for a pipe would outlive this script
+    for pipe in "$HAOP_STATE"/*.pipe; do
+        if [ -p "$pipe" ]; then { rm "$pipe"; echo >&0; } <>"$pipe"; fi
     done
 }
 

@@ -13,10 +13,11 @@ query_primary() { place=$(primary_address) && [ "$place" ] && query "$(conninfo 
 
 # Prints a node's role: the timeline of a primary, "standby" while it receives WAL, else "alone". The query returns when
 # the recovery state changes, or after 5 s, so that a hung server causes a timeout. Each COMMIT releases the snapshot,
-# which would block vacuum.
+# which would block vacuum. A primary changes its role only by a restart, which ends the session.
 await_role() {  # connection string; whether it was in recovery
-    query "$1" -c "DO \$\$BEGIN FOR i IN 1..100 LOOP
-        EXIT WHEN pg_is_in_recovery() IS DISTINCT FROM $2; PERFORM pg_sleep(0.05); COMMIT; END LOOP; END\$\$" \
+    if [ "$2" = false ]; then rounds=1 pause=5; else rounds=100 pause=0.05; fi
+    query "$1" -c "DO \$\$BEGIN FOR i IN 1..$rounds LOOP
+        EXIT WHEN pg_is_in_recovery() IS DISTINCT FROM $2; PERFORM pg_sleep($pause); COMMIT; END LOOP; END\$\$" \
         -c "SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8)
             WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby' ELSE 'alone' END"
 }

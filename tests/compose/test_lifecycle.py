@@ -289,7 +289,7 @@ def assert_killed_health_check_is_harmless(cluster: Cluster) -> None:
     """Docker kills only the check's shell. The postmaster inherits its children; their exit is no crash."""
     slow = """mkdir /tmp/slow; real=$(command -v psql)
         printf '#!/bin/sh\\nsleep 1\\nexec %s "$@"\\n' "$real" >/tmp/slow/psql
-        chmod +x /tmp/slow/psql; PATH=/tmp/slow:$PATH sh /etc/haop/health.sh & sleep 0.5; kill -9 $!; wait"""
+        chmod +x /tmp/slow/psql; PG_MAJOR= PATH=/tmp/slow:$PATH sh /etc/haop/health.sh & sleep 0.5; kill -9 $!; wait"""
     with support.connect(cluster, "db1", cluster.accounts.admin) as connection:
         stacks.execute(cluster, "db1", slow, user="postgres")
         wait_until(

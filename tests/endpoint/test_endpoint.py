@@ -20,6 +20,7 @@ from haop.model.service import State
 from haop.operations import rejoin, status, switchover
 from haop.operations.up import up
 from haop.project import guard_hold, load
+from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -164,8 +165,61 @@ def test_terminated_health_check_keeps_client_sessions(shop):
     with writing(shop) as writers:
         ended = set(support.sql(shop, primary, own))
         support.sql(shop, primary, own.replace("pid", "pg_terminate_backend(pid)"))
-        wait_until(lambda: len(set(support.sql(shop, primary, own)) - ended) == 2, deadline=30, waiting_for="new ones")
+        wait_until(lambda: set(support.sql(shop, primary, own)) - ended, deadline=30, waiting_for="a new one")
     assert [writer.broken + writer.refused for writer in writers] == [[]] * 4
+
+
+def test_idle_endpoints_keep_one_idle_session_on_each_node(shop):
+    """It asks about once a second, and the endpoint for reads has none until a client comes."""
+    own = "SELECT state, query_start FROM pg_stat_activity WHERE application_name = 'haop_endpoint'"
+    standby = support.standby_of(shop)
+    await_routed_to(shop, standby, read=True)
+    wait_until(lambda: len(support.sql(shop, standby, own)) == 1, deadline=60, pause=0.5, waiting_for="one session")
+    seen = []
+    for _ in range(30):
+        seen += support.sql(shop, standby, own)
+        time.sleep(0.05)
+    assert [state for state, _ in seen].count("idle") > len(seen) / 2
+    assert 1 < len({begun for _, begun in seen}) < len(seen)
+    assert node_behind_endpoint(shop, read=True) == standby
+
+
+def test_connection_waits_if_it_is_opened_just_after_the_primary_began_to_hang(shop):
+    old = support.primary_of(shop)
+    shop.runtime.pause(old)
+    with connect(shop) as link:
+        assert link.execute("SHOW cluster_name").fetchone() != (old,)
+    support.await_health(shop, 90)
+
+
+@pytest.mark.differs("compose")
+def test_client_that_waits_for_an_answer_gets_an_error_if_the_endpoint_is_killed(shop):
+    """Forwarding by the kernel would be faster, but would leave that client waiting."""
+    sleeping = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    primary = support.primary_of(shop)
+    with guard_hold.hold(shop.project, "test"), ThreadPoolExecutor(1) as pool, connect(shop) as link:
+        waiting = pool.submit(link.execute, "SELECT pg_sleep(60)")
+        wait_until(lambda: support.sql(shop, primary, sleeping), deadline=30, waiting_for="the query")
+        shop.runtime.kill("endpoint")
+        assert isinstance(waiting.exception(timeout=30), psycopg.OperationalError)
+        up(shop, Quiet())
+    await_routed_to(shop, primary)
+
+
+@only_local  # a container ends with its script
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_no_watcher_outlives_its_script(shop, number):
+    script = support.local(shop).data.process("endpoint-replica")
+    with guard_hold.hold(shop.project, "test"):
+        family = wait_until(
+            lambda: (found := script.children(recursive=True)) and "psql" not in str(found) and found,
+            deadline=60,
+            pause=0.5,
+            waiting_for="the watchers to wait for a client",
+        )
+        script.send_signal(number)
+        processes.await_exit(family)
+        up(shop, Quiet())
 
 
 def test_login_warning_does_not_close_endpoint(shop):

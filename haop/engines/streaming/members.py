@@ -312,7 +312,8 @@ def service(
         volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
         init_scripts=posixpath.join("..", scripts) if (scripts := spec.compose.init_scripts) else None,
         capabilities=_CAPABILITIES,
-        health=HealthCheck(script="health.sh", start_period="1h"),  # a large database takes long to clone
+        # Each check costs a new process and a login. A large database takes long to clone.
+        health=HealthCheck(script="health.sh", interval="10s", retries=2, start_period="1h"),
         stop_signal="SIGINT",  # fast shutdown: terminates the sessions and writes a checkpoint
         stop_grace="2m",  # a large checkpoint takes long; a server that is killed needs crash recovery
     )

@@ -443,6 +443,9 @@ class ComposeRuntime(Runtime):
         """Detects `docker pause`."""
         return self.stack.containers.is_frozen(name)
 
+    def still_runs(self, name: str) -> bool:
+        return self.stack.containers.init_process_runs(name)
+
     def unexpected_exits(self) -> Sequence[LastExit]:
         """From the containers' last exits; Docker's events are deleted after minutes."""
         found = [(name, self.stack.containers.inspect(name)) for name in self._names() if not self.state(name).fenced]

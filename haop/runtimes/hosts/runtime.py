@@ -355,6 +355,10 @@ class HostsRuntime(Runtime):
         """False: the node runs on another machine's kernel."""
         return False
 
+    def still_runs(self, name: str) -> bool:
+        """False: see `frozen`."""
+        return False
+
     def unexpected_exits(self) -> Sequence[LastExit]:
         """From the containers' last exits, on the hosts that answer."""
         names = filter(self._exists, (node.name for node in self._spec.nodes))

@@ -310,6 +310,9 @@ class LocalRuntime(Runtime):
             self._pids[name] = process.pid, pids.identity(process.pid)
         return process is not None and processes.all_paused(process)
 
+    def still_runs(self, name: str) -> bool:
+        return self.data.process(name) is not None
+
     def psql(self) -> Path | None:
         """The psql next to the servers' programs; the system's if only the servers' user may run those."""
         found = self._installed
