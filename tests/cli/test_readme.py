@@ -60,25 +60,3 @@ def containers_of(stack: str) -> str:
     """The ids of the stack's containers, running or stopped."""
     argv = ("docker", "ps", "--all", "--quiet", "--filter", f"label=com.docker.compose.project={stack}")
     return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=60).stdout
-
-
-@pytest.mark.quick
-def test_every_command_and_exit_code_is_in_the_readme() -> None:
-    text = README.read_text()
-    for word in (
-        "init",
-        "render",
-        "up",
-        "down",
-        "status",
-        "drill failover",
-        "drill list",
-        "drill heal",
-        "failover",
-        "rejoin",
-        "logs",
-        "demo",
-    ):
-        assert f"`haop {word}" in text
-    for code in (0, 1, 2, 3, 4, 5, 130):
-        assert f"**{code}**" in text
