@@ -1,7 +1,9 @@
 """Records which text of each English page its Spanish translation follows, in docs/es/sources.json.
 
-After you have updated a translation: .venv/bin/python docs/translations.py docs/es/PAGE.md
-A new translation first needs an entry there, with the name of its English page.
+The pages of Start, Tasks and Emergencies have a translation.
+
+After you have updated one: .venv/bin/python docs/translations.py docs/es/PAGE.md
+For a new one, name its English page: .venv/bin/python docs/translations.py docs/es/PAGE.md=english.md
 """
 
 import hashlib
@@ -14,14 +16,19 @@ SOURCES = DOCS / "es" / "sources.json"
 
 
 def main(pages: list[str]) -> int | str:
-    """Record these translations as current."""
+    """Record these translations as current, and forget those that were deleted."""
     sources = json.loads(SOURCES.read_text(encoding="utf-8"))
-    names = {Path(page).name for page in pages}
-    if not names or names - sources.keys():
+    if not pages:
         return f"name the translations that you have updated, of: {', '.join(sources)}"
-    for name in names:
-        sources[name]["sha256"] = digest((DOCS / sources[name]["english"]).read_text(encoding="utf-8"))
-    SOURCES.write_text(json.dumps(sources, indent=2) + "\n", encoding="utf-8")
+    for page in pages:
+        path, _, english = page.partition("=")
+        name = Path(path).name
+        english = Path(english).name or sources.get(name, {}).get("english", "")
+        if not ((SOURCES.parent / name).is_file() and (DOCS / english).is_file()):
+            return f"{page}: expected a page of docs/es; a new one with its English page, as PAGE.md=english.md"
+        sources[name] = {"english": english, "sha256": digest((DOCS / english).read_text(encoding="utf-8"))}
+    kept = {name: sources[name] for name in sorted(sources) if (SOURCES.parent / name).exists()}
+    SOURCES.write_text(json.dumps(kept, indent=2) + "\n", encoding="utf-8")
     return 0
 
 
