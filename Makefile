@@ -5,7 +5,7 @@ STAMP := .venv/.installed
 PYTEST := $(BIN)/python -m pytest --instafail --durations 10
 
 .DEFAULT_GOAL := help
-.PHONY: help demo check test matrix soak lint lock bench pictures clean
+.PHONY: help demo check test matrix soak lint lock bench docs pictures clean
 
 help: ## What there is to make
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST)
@@ -56,6 +56,10 @@ lock: $(STAMP) ## Pin by hash what haop and its demo application are installed w
 
 bench: $(STAMP) ## The benchmarks that need one quiet machine; rewrites their tables
 	$(BIN)/python -m benchmarks.all
+
+docs: $(STAMP) ## The manual as a site with search, in build/site; a broken link fails
+	$(BIN)/pip install --quiet --group docs
+	$(BIN)/python docs/build_site.py
 
 pictures: $(STAMP) ## The pictures in README.md, from a real run
 	$(BIN)/python docs/pictures.py
