@@ -7,6 +7,7 @@ import re
 import runpy
 import shlex
 from collections.abc import Iterator
+from copy import deepcopy
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -18,7 +19,9 @@ import typer.main
 
 from benchmarks import figures
 from haop.cli.app import app
+from haop.model.config.table import Table
 from tests import checkout, shellcheck
+from tests.releases import golden
 
 pytestmark = pytest.mark.quick
 
@@ -60,11 +63,66 @@ VERBS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("name", ["commands", "metrics"])
+@pytest.mark.parametrize("name", ["commands", "configuration", "deployments", "metrics"])
 def test_generated_page_is_up_to_date(name: str) -> None:
     """Line breaks are ignored: a library chooses them."""
-    written = runpy.run_path(str(DOCS / f"{name}.py"))
+    written = tool(name)
     assert written["PAGE"].read_text().split() == written["page"]().split(), f"run: .venv/bin/python docs/{name}.py"
+
+
+def test_the_configuration_page_has_every_key_that_the_source_reads() -> None:
+    """Also a key that the generator's samples do not make the loader read."""
+    readers = tool("configuration")["TYPES"]
+    public = {name for name in vars(Table) if not name.startswith("_")}
+    assert public - {"key", "close", "table", "tables"} == readers.keys(), "name its type in docs/configuration.py"
+    sources = (path.read_text() for path in (ROOT / "haop").rglob("*.py"))
+    call = re.compile(rf'\.(?:{"|".join(readers)})\(\s*"(\w+)"')
+    read = {name for text in sources if "config.table import" in text for name in call.findall(text)}
+    assert len(read) > 60, "it does find them"
+    keys = tool("configuration")["keys"]()
+    assert not read - {key.rpartition(".")[2] for key in keys}, "add a table to SAMPLES of docs/configuration.py"
+    listed = {name for name in golden.read("configuration") if " " not in name and "objectives.kill" not in name}
+    tables = {name.removesuffix("[]") for name in tool("configuration")["SENTENCES"]["tables"]}
+    assert listed - keys.keys() - tables == {"postgres"}
+
+
+def test_the_configuration_page_has_every_key_of_the_env_template() -> None:
+    keys = re.findall(r"(?m)^([A-Z_]+)=", (ROOT / "templates" / "project" / "env.j2").read_text())
+    assert {*keys} < tool("configuration")["env_keys"]()
+
+
+def test_writing_a_documented_default_changes_nothing() -> None:
+    generator = tool("configuration")
+    for key, value in generator["defaults"]().items():
+        if key.startswith("postgres.sizing."):  # these come from postgresql.conf, not from the loader
+            continue
+        table, name = key.split(".")
+        samples = generator["SAMPLES"]
+        owner = {"patroni": 2, "etcd": 2, "hosts[]": 2, "cluster": 1, "local": 1}.get(table, 0)
+        without, with_it = deepcopy(samples[owner]), deepcopy(samples[owner])
+        for document in (without, with_it) if table == "web" else ():  # the pages count only with one to request
+            document["web"]["read_page"] = "/"
+        (with_it["hosts"][0] if table == "hosts[]" else with_it.setdefault(table, {}))[name] = value
+        assert generator["load"](with_it) == generator["load"](without), key
+
+
+def test_the_navigation_has_every_page_once() -> None:
+    site = tool("build_site")
+    listed = [page for pages in site["PARTS"].values() for page in pages if not page.startswith(site["OUTSIDE"])]
+    assert sorted(listed) == sorted(page.name for page in DOCS.glob("*.md")), "docs/site.toml"
+
+
+def test_start_tasks_and_emergencies_are_translated_and_nothing_else() -> None:
+    site = tool("build_site")
+    english = [page for part in site["TRANSLATED"] for page in site["PARTS"][part]]
+    assert sorted(source["english"] for source in TRANSLATIONS.values()) == sorted(english)
+    assert sorted(TRANSLATIONS) == sorted(page.name for page in (DOCS / "es").glob("*.md"))
+
+
+@cache
+def tool(name: str) -> dict[str, Any]:
+    """The names that a script of docs/ defines."""
+    return runpy.run_path(str(DOCS / f"{name}.py"))
 
 
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
@@ -125,7 +183,7 @@ def test_a_benchmark_records_a_figure_only_for_its_kind_of_machine(
 @pytest.mark.parametrize("name", sorted(page.name for page in (DOCS / "es").glob("*.md")))
 def test_a_translation_follows_the_current_english_page(name: str) -> None:
     english, spanish = (DOCS / TRANSLATIONS[name]["english"]).read_text(), (DOCS / "es" / name).read_text()
-    digest = runpy.run_path(str(DOCS / "translations.py"))["digest"](english)
+    digest = tool("translations")["digest"](english)
     remedy = f"update docs/es/{name}, then run: .venv/bin/python docs/translations.py docs/es/{name}"
     assert digest == TRANSLATIONS[name]["sha256"], remedy
     for part in ("\n## ", "\n```", "\n|"):

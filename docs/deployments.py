@@ -1,0 +1,137 @@
+"""Generates docs/deployments.md. Where a key turns a feature on, the loader says which deployments take it.
+
+Run it after a change to what a deployment can do: .venv/bin/python docs/deployments.py
+"""
+
+import sys
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+from haop.cli.options import _ON_A_FOLLOWER
+from haop.features import sidecar_kinds
+from haop.model.config import limits
+from haop.model.config.deployment import COMPOSE, HOSTS, PROCESSES, Deployment
+from haop.model.config.spec import ClusterSpec
+from haop.model.config.table import SpecError
+
+PAGE = Path(__file__).with_name("deployments.md")
+
+HEAD = """\
+# What each deployment can do
+
+<!-- Written by docs/deployments.py. Do not edit: change that file, then run it again. -->
+
+A cluster runs in one of four ways:
+
+- **Processes:** all nodes are processes of one machine, without Docker: `haop init shop --runtime local`.
+- **Compose:** all nodes are containers of one machine: `haop init shop`, or [`haop adopt db`](adopt.md).
+- **[A second machine](second-machine.md):** a Compose cluster has a *follower* elsewhere, which you can promote.
+- **[Several hosts](several-hosts.md):** the nodes are containers on three machines or more, with Patroni and etcd.
+
+## Features
+
+With a second machine, the machine that takes the writes can do everything in the column *Compose*. The column
+*follower* is about the other machine, and "once promoted" means after `haop promote`.
+
+| feature | processes | Compose | follower | several hosts |
+|---|---|---|---|---|"""
+FOLLOWER = """
+## On a follower
+
+A follower runs one node, which serves reads. Of the commands that work on a cluster, it takes these: {commands}.
+It refuses the others, and says where to run them.
+"""
+LIMITS = """\
+## Why several hosts lack some features
+
+| what | why | instead |
+|---|---|---|"""
+FOOT = """
+[Where the nodes run](runtimes.md) compares processes and Compose in detail. `haop drill list` shows which
+[drills](drills.md) your cluster can run.
+"""
+
+_LATER = "once promoted"
+_CLUSTER = """
+cluster = {{name = "shop", postgres = 17, runtime = "{runtime}", engine = "{engine}"{cluster}}}
+database = {{name = "shop", owner = "shop"}}
+{keys}
+"""
+_ONE_MACHINE = """
+nodes = [{name = "db1", port = 5432}, {name = "db2", port = 5433}]
+"""
+_THREE_HOSTS = "".join(
+    f'[[hosts]]\nname = "h{n}"\ndocker = "ssh://h{n}"\naddress = "10.0.0.{n}"\n'
+    f'[[nodes]]\nname = "db{n}"\nport = 5432\nhost = "h{n}"\n'
+    for n in (1, 2, 3)
+)
+_SYNC = ', durability = "sync"'
+_STRICT = f"{_SYNC}, sync_strict = true"
+_BACKUP = 'backup.repository = "/backups"\n'
+
+
+def main() -> int:
+    PAGE.write_text(page(), encoding="utf-8")
+    return 0
+
+
+def page() -> str:
+    features = (f"| {' | '.join(row)} |" for row in rows())
+    commands = ", ".join(f"`{command}`" for command in sorted(_ON_A_FOLLOWER))
+    reasons = (f"| {each.what} | {each.reason} | {each.instead} |" for each in limits.OVER_HOSTS)
+    return "\n".join([HEAD, *features, FOLLOWER.format(commands=commands), LIMITS, *reasons, FOOT])
+
+
+def rows() -> Iterator[tuple[str, ...]]:
+    """Each feature, with its cell for each column."""
+    by = {each: f"yes, by {each.failover_by}" for each in (PROCESSES, COMPOSE, HOSTS)}
+    yield "Automatic failover when a node fails", by[PROCESSES], by[COMPOSE], _LATER, by[HOSTS]
+    yield "Survives the loss of a machine", "no", "no", "yes, with `haop promote`", "yes, automatically"
+    yield "Starts after a reboot", "with `haop guard install`", "yes", "yes", "yes"
+    yield "TLS", "if the PostgreSQL build has it", "yes", "yes", "yes"
+    yield "Switchover without loss", "yes", "yes", "yes, between the machines", "yes"
+    yield "Salvage of the failed primary's WAL", "yes", "yes", "no", "no"
+    yield _keys('Synchronous commits: `durability = "sync"`', cluster=_SYNC, follower="no commit waits for it")
+    yield _keys("Commits wait while no standby is left: `sync_strict`", cluster=_STRICT)
+    yield _keys("Fast failover of a silent host: `patroni.fast_failover`", "patroni.fast_failover = true", _STRICT)
+    yield _keys("The guard as a service: `guard.service`", "guard.service = true", sidecar="guard")
+    yield _keys("[One address](endpoint.md) for the primary: `[endpoint]`", "endpoint = {}", sidecar="endpoint")
+    yield _keys("[PgBouncer](pooler.md): `[pooler]`", "pooler = {}", sidecar="pooler")
+    yield _keys("[Backups](backups.md) and [restores](restore.md): `[backup]`", _BACKUP, sidecar="backup")
+    yield _keys("An offsite copy: `[offsite]`", f'{_BACKUP}offsite.store = "s3://backups"', sidecar="offsite")
+    yield _keys("Commits wait for the archive: `backup.zero_loss`", f"{_BACKUP}backup.zero_loss = true")
+    yield _keys("A second repository: `backup.second_host`", f'{_BACKUP}backup.second_host = "h2"')
+    yield _keys("[Alerts](monitoring.md): `[notify]`", "notify = {}", sidecar="notify")
+    yield _keys("Prometheus as a service: `[monitoring]`", "monitoring = {}", sidecar="monitoring")
+    yield _keys("Redis as a service: `[redis]`", "redis = {}", sidecar="redis")
+    yield _keys("Your application as a service: `[web]`", 'web.image = "shop"', sidecar="web")
+    yield _keys("Limits of memory and CPU: `compose.memory`", 'compose.memory = "2g"', follower="yes")
+    yield _keys("Further mounts and networks: `compose.volumes`", 'compose.volumes = ["/a:/a"]', follower="yes")
+    yield _keys("[Logical replication](logical-replication.md)", 'postgres.parameters.wal_level = "logical"')
+    yield _keys("Can have a follower: `[follow]`", "follow = {}", follower=_LATER)
+    yield "[An adopted application](adopt.md) keeps its settings", "no", "yes", _LATER, "yes, after `haop move`"
+    yield "[Upgrades](upgrades.md) of PostgreSQL", "yes", "yes", "with `haop follow`, after the other machine", "yes"
+    yield "Drills that cut the network", "no", "yes", _LATER, "yes"
+    yield "Drills that lose one of several machines", "no", "no", "no; `haop drill follower` promotes a copy", "yes"
+
+
+def _keys(feature: str, keys: str = "", cluster: str = "", *, sidecar: str = "", follower: str = "") -> tuple[str, ...]:
+    """The row of a feature that these keys turn on; `cluster` has those of `[cluster]`."""
+    processes, compose, hosts = ("yes" if _takes(each, keys, cluster) else "no" for each in (PROCESSES, COMPOSE, HOSTS))
+    runs = sidecar and next(kind for kind in sidecar_kinds() if kind.name == sidecar).runs_on_follower
+    return feature, processes, compose, follower or ("no" if compose == "no" else "yes" if runs else _LATER), hosts
+
+
+def _takes(deployment: Deployment, keys: str, cluster: str) -> bool:
+    """Whether the loader accepts the keys, and does not ignore them."""
+    engine, nodes = ("streaming", _ONE_MACHINE) if deployment.has_guard else ("patroni", _THREE_HOSTS)
+    text = _CLUSTER.format(runtime=deployment.runtime, engine=engine, cluster=cluster, keys=keys) + nodes
+    try:
+        return not ClusterSpec.from_toml(tomllib.loads(text), sidecar_kinds()).ignored_keys
+    except SpecError:
+        return False
+
+
+if __name__ == "__main__":
+    sys.exit(main())
