@@ -1,6 +1,7 @@
 """Draws the pictures of README.md from a real run of `haop demo`, as SVG."""
 
 import os
+import re
 import subprocess
 import sys
 from io import StringIO
@@ -31,7 +32,8 @@ def draw(path: Path, output: str, title: str) -> None:
     """Save terminal output as an SVG file."""
     console = Console(record=True, width=WIDTH, file=StringIO(), force_terminal=True, color_system="truecolor")
     console.print(Text.from_ansi(output))
-    console.save_svg(str(path), title=title)
+    picture = re.sub(r" *@font-face \{[^}]*\}\n", "", console.export_svg(title=title))  # rich's fonts are on a network
+    path.write_text(picture, encoding="utf-8")
 
 
 if __name__ == "__main__":
