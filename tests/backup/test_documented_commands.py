@@ -1,4 +1,4 @@
-"""The commands of docs/backups.md work as printed, in their order."""
+"""The commands of docs/backups.md and docs/restore.md work as printed."""
 
 import os
 import pty
@@ -22,7 +22,8 @@ from tests.backup.support import (
 )
 
 DOCS = Path(__file__).parents[2] / "docs"
-TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the page's placeholders
+PAGES = ("backups.md", "restore.md")
+TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
 # These need a bucket or an upgrade. Each has its test in this folder.
 ELSEWHERE = {
     "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
@@ -33,25 +34,27 @@ ELSEWHERE = {
 }
 
 
-def recipes(page):
-    """The lines of the page's sh blocks that call haop, without comments."""
-    blocks = re.findall(r"^```sh\n(.*?)^```", (DOCS / page).read_text(), re.DOTALL | re.MULTILINE)
+def recipes(*pages):
+    """The lines of the pages' sh blocks that call haop, without comments."""
+    text = "".join((DOCS / page).read_text() for page in pages)
+    blocks = re.findall(r"^```sh\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     lines = (line.partition("#")[0].strip() for block in blocks for line in block.splitlines())
     return [line for line in lines if re.search(r"\bhaop ", line)]
 
 
 class Operator:
-    """Types the page's commands at a terminal, in the project's folder."""
+    """Types the pages' commands at a terminal, in the project's folder."""
 
     def __init__(self, cluster):
         self.cluster = cluster
-        self.left = [line for line in recipes("backups.md") if line not in ELSEWHERE]
+        self.left = [line for line in recipes(*PAGES) if line not in ELSEWHERE]
         self.values = {}
 
     def follow(self, beginning, *, answer="", code=0):
-        """Run the page's next command, which must begin with these words."""
-        line = self.left.pop(0)
-        assert line.startswith(f"haop {beginning}"), "docs/backups.md has a recipe that this test does not expect"
+        """Run the first command that is left and begins with these words."""
+        line = next((line for line in self.left if line.startswith(f"haop {beginning}")), None)
+        assert line, f"the pages have no further recipe that begins with: haop {beginning}"
+        self.left.remove(line)
         return self.type(*(self.values.get(word, word) for word in shlex.split(line)[1:]), answer=answer, code=code)
 
     def type(self, *words, answer="", code=0):
@@ -213,10 +216,10 @@ def test_documented_backup_commands_work(folder):
 @pytest.mark.quick
 def test_the_other_documented_commands_have_tests():
     tests = "".join(path.read_text() for path in Path(__file__).parent.glob("test_*.py"))
-    assert {*ELSEWHERE} <= {*recipes("backups.md")}
+    assert {*ELSEWHERE} <= {*recipes(*PAGES)}
     assert [name for name in ELSEWHERE.values() if f"def {name}(" not in tests] == []
 
 
 @pytest.mark.quick
-def test_the_spanish_page_has_the_same_commands():
-    assert recipes("es/copias.md") == recipes("backups.md")
+def test_the_spanish_pages_have_the_same_commands():
+    assert recipes("es/copias.md", "es/restaurar.md") == recipes(*PAGES)

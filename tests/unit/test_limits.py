@@ -6,6 +6,7 @@ from haop.model.config import limits
 
 
 def test_manual_has_every_limit_and_no_other():
-    page = (Path(__file__).parents[2] / "docs" / "several-hosts.md").read_text()
-    table = page.partition("## What only one machine has")[2].partition("\n## ")[0].strip().splitlines()[2:]
+    page = (Path(__file__).parents[2] / "docs" / "deployments.md").read_text()
+    section = page.partition("## Why several hosts lack some features")[2].partition("\n## ")[0]
+    table = [line for line in section.splitlines() if line.startswith("|")][2:]
     assert table == [f"| {each.what} | {each.reason} | {each.instead} |" for each in limits.OVER_HOSTS]
