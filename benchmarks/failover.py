@@ -5,12 +5,11 @@ on local processes and on Docker Compose. All use this machine's PostgreSQL 15 (
 standby on loopback, and the same independent clients (`clients.py`).
 
     switchover   planned, by the side's own command
-    stop         a clean stop of the primary node, without notice to the failover manager
     kill         SIGKILL to the whole node: the postmaster, its children and the side's agent
     hang         SIGSTOP to the whole node (`docker pause`); it resumes once the new primary has acknowledged writes
     cut          the primary sends no WAL for a second but keeps acknowledging commits; then it is killed
 
-There are two sizes: an empty database, and that of `real_size.py`, which has the cells `switchover` and `kill`.
+All clusters run at once, with empty databases, and take turns at each fault: the machine's speed drifts.
 
 The guard belongs to the machine, not to a node, so it survives. A repetition counts for haop only if the guard
 promoted. Between repetitions each side restores redundancy in its own way: the agent is restarted (Patroni,
@@ -22,23 +21,21 @@ run as root, the script installs missing packages.
 """
 
 import argparse
-import json
 import os
 import shutil
 import subprocess
 import sys
 import time
-from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from itertools import product
 from pathlib import Path
 
 import psutil
 
-from benchmarks import gaps, real_size, side
-from benchmarks.failover_table import Run, parsed_run, print_tables, record_figures
+from benchmarks import gaps, side
+from benchmarks.failover_table import Run, report
 from benchmarks.figures import SIDES
 from benchmarks.haop_side import MAJOR, haop_side
 from benchmarks.peer_pgaf import pgaf_side
@@ -48,8 +45,7 @@ from haop.errors import HaopError, Refused
 from haop.postgres.binaries import installation
 from tests import support
 
-CELLS = ("switchover", "stop", "kill", "hang", "cut")
-SIZES = {"empty": 0, "real": real_size.MEGABYTES}
+CELLS = ("switchover", "kill", "hang", "cut")
 NAMES = dict(zip(("local", "compose", "repmgr", "pgaf", "patroni"), SIDES, strict=True))
 PACKAGES = {
     "etcd-server": "/usr/bin/etcd",
@@ -64,71 +60,31 @@ WATCH_SECONDS = 4.0  # how long a resumed primary is observed
 RECOVERY_SECONDS = 90.0
 REDUNDANCY_SECONDS = 120.0
 _NUMBERS = 10_000_000  # the range of row numbers for each repetition
-_MOST_FAILURES = 3
 
 Opener = Callable[[Path], AbstractContextManager[Side]]
 
 
-def sides(*, real: bool) -> dict[str, Opener]:
+def sides() -> dict[str, Opener]:
     """For each side, the function that starts its cluster in a folder."""
     bindir = installation(MAJOR).bindir
-    ours, theirs = (real_size.SETTINGS, real_size.PEER_SETTINGS) if real else ({}, {})
     return {
-        "patroni": partial(patroni_side, bindir, theirs),
-        "pgaf": partial(pgaf_side, bindir, theirs),
-        "repmgr": partial(repmgr_side, bindir, theirs),
-        "local": partial(haop_side, "local", settings=ours),
-        "compose": partial(haop_side, "compose", settings=ours),
+        "patroni": partial(patroni_side, bindir),
+        "pgaf": partial(pgaf_side, bindir),
+        "repmgr": partial(repmgr_side, bindir),
+        "local": partial(haop_side, "local"),
+        "compose": partial(haop_side, "compose"),
     }
 
 
 def main() -> None:
-    """Repeat each fault on each side, save each result at once, and print the tables at the end."""
+    """Repeat each fault on each side, and print the table at the end."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("runs", nargs="?", type=int, default=10)
+    parser.add_argument("runs", nargs="?", type=int, default=5)
     parser.add_argument("--sides", nargs="+", choices=NAMES, default=list(NAMES))
     parser.add_argument("--cells", nargs="+", choices=CELLS, default=list(CELLS))
-    parser.add_argument("--sizes", nargs="+", choices=SIZES, default=list(SIZES))
-    parser.add_argument("--into", type=Path, help="a line of JSON for each repetition; those in it are not run again")
     options = parser.parse_args()
-    if options.sizes == ["real"] and set(options.cells).isdisjoint(real_size.CELLS):
-        parser.error(f"the real size has only the cells {' and '.join(real_size.CELLS)}")
-    runs = load_runs(options.into) if options.into else []
-    if "real" in options.sizes:
-        real_size.require_room()
     install()
-    begun, abandoned = time.monotonic(), []
-    for size, name in product(options.sizes, options.sides):
-        cells = [cell for cell in options.cells if size == "empty" or cell in real_size.CELLS]
-        done = Counter(run.cell for run in runs if (run.side, run.megabytes) == (NAMES[name], SIZES[size]))
-        missing = [cell for number in range(options.runs) for cell in cells if number >= done[cell]]
-        found = measured(name, missing, options.into, real=size == "real")
-        if len(found) < len(missing):
-            abandoned.append(f"{name}, {size}, after {len(found)} of {len(missing)} repetitions")
-        runs += found
-    print_tables(runs)
-    if real_size.MEGABYTES == real_size.FULL_MEGABYTES:
-        record_figures(runs)
-    print(f"\n{(time.monotonic() - begun) / 60:.0f} minutes, {options.runs} repetitions of each cell")
-    if abandoned:
-        raise SystemExit(f"given up: {', '.join(abandoned)}")
-
-
-def save_run(run: Run, path: Path) -> None:
-    """Append a repetition to that file."""
-    with path.open("a") as file:
-        file.write(json.dumps({**run._asdict(), "account": dict(run.account)}) + "\n")
-
-
-def load_runs(path: Path) -> list[Run]:
-    """Load the repetitions of an interrupted run. Creates the file first, so that a wrong path fails early."""
-    try:
-        path.open("a").close()
-        return [parsed_run(json.loads(line)) for line in path.read_text().splitlines()]
-    except OSError as error:
-        raise SystemExit(f"cannot use {path}: {error.strerror}; give --into another file") from None
-    except (ValueError, TypeError, KeyError):
-        raise SystemExit(f"{path} has a line that is no repetition; give --into another file") from None
+    report(measured(options.sides, options.cells * options.runs))
 
 
 def install() -> None:
@@ -141,82 +97,28 @@ def install() -> None:
         subprocess.run(argv, check=True, stdout=sys.stderr, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
 
 
-def measured(name: str, cells: Sequence[str], into: Path | None, *, real: bool) -> list[Run]:
-    """Run one repetition for each of `cells`, on as few clusters as possible, and append each to `into`."""
+def measured(names: Sequence[str], cells: Sequence[str]) -> list[Run]:
+    """One repetition of each of `cells` on each side. A failure is a result with its reason."""
     found: list[Run] = []
-    failures = 0
-    while len(found) < len(cells) and failures < _MOST_FAILURES:
-        with support.folder() as folder:
-            (folder / "cluster").mkdir(mode=0o755)
+    with ExitStack() as everything:
+        contexts = {name: everything.enter_context(ExitStack()) for name in names}
+
+        def start(name: str) -> Side:
+            contexts[name].close()
+            folder = contexts[name].enter_context(support.folder()) / "cluster"
+            folder.mkdir(mode=0o755)
+            return contexts[name].enter_context(sides()[name](folder))
+
+        clusters = {name: start(name) for name in names}
+        for cell, name in product(cells, names):
+            one = clusters[name]
             try:
-                with sides(real=real)[name](folder / "cluster") as one:
-                    if real:
-                        real_size.fill(one)
-                    for cell in cells[len(found) :]:
-                        run = repeat(one, cell, first=_NUMBERS * (len(found) + 1), real=real)
-                        found.append(run)
-                        if into:
-                            save_run(run, into)
-                        print(run.line, flush=True)
-                        if run.failed:
-                            failures += 1
-                            break
-            except HaopError as error:  # the cluster failed to start or to stop
-                failures += 1
-                print(f"  {name}: {error.message}", flush=True)
+                found.append(once(one, cell, first=_NUMBERS * (len(found) + 1)))
+            except (HaopError, psutil.Error, OSError) as error:
+                found.append(Run(one.name, one.version, cell, failed=str(getattr(error, "message", error))))
+                clusters[name] = start(name)
+            print(found[-1].line, flush=True)
     return found
-
-
-def repeat(one: Side, cell: str, first: int, *, real: bool) -> Run:
-    """Run one repetition; a failure is returned as a result with its reason."""
-    try:
-        run = at_real_size(one, cell, first) if real else once(one, cell, first)
-    except (HaopError, psutil.Error, OSError) as error:
-        run = Run(one.name, one.version, cell, failed=str(getattr(error, "message", error)))
-    return run._replace(megabytes=real_size.MEGABYTES if real else 0)
-
-
-def at_real_size(one: Side, cell: str, first: int) -> Run:
-    """As `once`, but the load and the clients go on until both redundancy and throughput are back."""
-    # A look at the nodes is two logins, which would take a tenth of the machine at the usual pace.
-    await_ready = partial(one.await_ready, real_size.PATIENCE_SECONDS, pause=0.5)
-    old = await_ready()
-    [new] = one.nodes.keys() - {old}
-    side.make_table(one, old)
-    with (
-        real_size.load(one, old) as load,
-        gaps.clients(one.nodes, one.application, old, first, direct=False) as ledger,
-    ):
-        load.await_checkpoint()
-        fault_at, wall = time.monotonic(), time.time()
-        if cell == "switchover":
-            one.switchover(new)
-        else:
-            one.kill(old)
-        command = time.monotonic() - fault_at
-        promoted_at = ledger.await_first(gaps.WRITER, one.nodes[new].port, seconds=RECOVERY_SECONDS)
-        begun = fault_at if one.rejoins_itself else time.monotonic()
-        if cell == "kill":
-            one.rejoin(old, new)
-        if await_ready() != new:
-            raise Refused(f"{old} was primary in the end, after {new} had acknowledged writes")
-        redundant = time.monotonic() - begun
-        last = max(each.ended for each in ledger.acknowledged(gaps.WRITER) if each.port == one.nodes[old].port)
-        throughput = load.await_throughput(since=last)
-    seen = gaps.client_figures(ledger, side.survivors(one, new), one.nodes[old].port, promoted_at)
-    warm_up = one.warm_up_seconds if cell == "switchover" else 0.0
-    return Run(
-        one.name,
-        one.version,
-        cell,
-        seen=seen,
-        command=command - warm_up,
-        redundant=redundant,
-        account={} if cell == "switchover" else dict(one.failover_phases(wall)),
-        after_fault=seen.first_after - fault_at,
-        throughput=throughput,
-        warm_up=warm_up,
-    )
 
 
 def once(one: Side, cell: str, first: int) -> Run:
@@ -226,13 +128,8 @@ def once(one: Side, cell: str, first: int) -> Run:
     with gaps.clients(one.nodes, one.application, old, first, direct=True) as ledger:
         time.sleep(WARM_UP_SECONDS)
         fault_at, wall = time.monotonic(), time.time()
-        hung, ended = [], None
-        if cell == "stop":
-            with side.exit_time(one.postmaster(old)) as ends:
-                one.stop(old)
-                command = time.monotonic() - fault_at
-            [ended] = ends
-        elif cell == "switchover":
+        hung = []
+        if cell == "switchover":
             one.switchover(new)
         elif cell == "hang":
             hung = one.hang(old)
@@ -242,8 +139,7 @@ def once(one: Side, cell: str, first: int) -> Run:
                 time.sleep(CUT_SECONDS)
             fault_at, wall = time.monotonic(), time.time()
             one.kill(old)
-        if cell != "stop":
-            command = time.monotonic() - fault_at
+        command = time.monotonic() - fault_at
         promoted_at = ledger.await_first(gaps.WRITER, one.nodes[new].port, seconds=RECOVERY_SECONDS)
         time.sleep(COOL_DOWN_SECONDS)
         redundant_at = watch_resumed(one, old, hung) if cell == "hang" else None
@@ -255,7 +151,7 @@ def once(one: Side, cell: str, first: int) -> Run:
     if primary != new:
         raise Refused(f"{primary} was primary in the end, after {new} had acknowledged writes")
     seen = gaps.client_figures(ledger, side.survivors(one, primary), one.nodes[old].port, promoted_at)
-    account = {} if cell == "switchover" else dict(one.failover_phases(wall))
+    account = {} if cell == "switchover" else {**one.failover_phases(wall), "written": seen.first_after - fault_at}
     return Run(
         one.name,
         one.version,
@@ -264,8 +160,6 @@ def once(one: Side, cell: str, first: int) -> Run:
         command=command,
         redundant=redundant,
         account=account,
-        after_end=None if ended is None else seen.first_after - ended,
-        after_fault=seen.first_after - fault_at,
     )
 
 

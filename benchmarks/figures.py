@@ -14,7 +14,7 @@ FIGURES = Path(__file__).with_suffix(".json")
 PAGE = Path(__file__).with_name("README.md")
 SATURATED = "HAOP_BENCH_SATURATED"  # a variable that benchmarks.load sets
 
-Cell = float | Sequence[float]  # as many numbers as the format of its row has fields
+Cell = float | Sequence[float] | str  # as many numbers as the format of its row has fields, or a text
 
 
 class Table(NamedTuple):
@@ -33,56 +33,48 @@ SIDES = {
     "pg_auto_failover aggressive": "pg_auto_failover",
     "Patroni fastest": "Patroni",
 }
-_FAILOVER = {
-    "switchover": ("write gap: planned switchover", _SECONDS),
-    "kill": ("write gap: SIGKILL", _SECONDS),
-    "cut": ("write gap: SIGKILL, replication cut a second before", _SECONDS),
-    "hang": ("write gap: processes stopped, and resumed later", _SECONDS),
-    "command": ("the whole switchover command", "{:.1f} ({:.1f})"),
-    "reads": ("read gap, any node: switchover, SIGKILL", _SECONDS),
-    "reads-hang": ("read gap, any node: processes stopped", _SECONDS),
-    "redundancy": ("a standby streams again after SIGKILL", "{:.1f} ({:.1f})"),
-    "lost-kill": ("acknowledged writes lost: SIGKILL", _SHARE),
-    "lost-cut": ("the same: replication cut before", _SHARE),
-    "lost-hang": ("the same: acknowledged by the resumed primary", _SHARE),
-    "failed": ("repetitions that failed, and are in no figure", _SHARE),
-}
 _FAULTS = ("switchover", "stop", "kill", "crash", "pause", "host-down", "partition", "partition-peers", "standby")
-_RATE = "{:,.0f} ({:.0f} %)"
+_RATE = "{:,.0f}"
 _POOLED = "{:,.0f} errors, {:.2f} s ({:.2f})"
 TABLES = {
-    "failover": Table("seconds: median (slowest)", SIDES, _FAILOVER),
-    "real": Table(
+    "plain": Table(
+        "",
+        {"plain": "plain", "adopted": "adopted", "ratio": "ratio"},
+        {
+            "kill": ("write gap in seconds, median (slowest): SIGKILL", _SECONDS),
+            "kill-large": ("the same at 5 GB under load", _SECONDS),
+            "hang": ("the same: the server hangs", _SECONDS),
+            "volume": ("the same: its volume is lost", _SECONDS),
+            "lost-volume": ("acknowledged writes lost with the volume", _SHARE),
+            "adoption": ("write gap of `haop adopt` itself, once", "{:.1f}"),
+            "read-1": ("transactions a second without TLS: reads, 1 client", _RATE),
+            "read-8": ("the same: reads, 8 clients", _RATE),
+            "write-8": ("the same: writes, 8 clients", _RATE),
+            "read-8-tls": ("with libpq's defaults, which take haop's TLS: reads, 8 clients", _RATE),
+            "write-8-tls": ("the same: writes, 8 clients", _RATE),
+            "read-8-direct": ("without TLS and without the endpoint: reads, 8 clients", _RATE),
+            "write-8-direct": ("the same: writes, 8 clients", _RATE),
+            "idle-cpu": ("idle: of a core", "{:.1f} %"),
+            "idle-memory": ("idle: memory", "{:.0f} MiB"),
+            "idle-ten": ("idle: ten stacks together", "{:.0f} %; {:,.0f} MiB"),
+        },
+    ),
+    "failover": Table(
         "seconds: median (slowest)",
         SIDES,
         {
-            "rate": ("transactions a second before the fault", "{:,.0f}"),
-            **{key: _FAILOVER[key] for key in ("switchover", "kill", "command")},
-            "warm-up": ("before it, the warm-up of the standby's cache", "{:.1f} ({:.1f})"),
-            "redundancy": _FAILOVER["redundancy"],
-            "back-switchover": ("throughput is back at 90 %: planned switchover", "{:.1f} ({:.1f})"),
-            "back-kill": ("the same: SIGKILL", "{:.1f} ({:.1f})"),
-            "not-back": ("repetitions in which it was not back, counted with the time watched", _SHARE),
-            "lost": ("acknowledged writes lost", _SHARE),
-            "failed": _FAILOVER["failed"],
-        },
-    ),
-    "series": Table(
-        "50 kills of one cluster",
-        dict(list(SIDES.items())[:2]),
-        {
-            "redundancy": ("a standby streams again: median of the first five; of the last five", "{:.1f} s; {:.1f} s"),
-            "wal": ("the larger `pg_wal`: after the 5th; after the 50th", "{:,.0f} MiB; {:,.0f} MiB"),
-        },
-    ),
-    "saturated": Table(
-        "seconds: median (slowest)",
-        SIDES,
-        {
-            **{key: _FAILOVER[key] for key in ("switchover", "kill", "hang", "command", "reads")},
-            "redundancy": (_FAILOVER["redundancy"][0], "{:.0f} ({:.0f})"),
-            "lost": ("acknowledged writes lost, all faults", _SHARE),
-            "failed": _FAILOVER["failed"],
+            "switchover": ("write gap: planned switchover", _SECONDS),
+            "kill": ("write gap: SIGKILL", _SECONDS),
+            "cut": ("write gap: SIGKILL, replication cut a second before", _SECONDS),
+            "hang": ("write gap: processes stopped, and resumed later", _SECONDS),
+            "command": ("the whole switchover command", "{:.1f} ({:.1f})"),
+            "reads": ("read gap, any node: switchover, SIGKILL", _SECONDS),
+            "reads-hang": ("read gap, any node: processes stopped", _SECONDS),
+            "redundancy": ("a standby streams again after SIGKILL", "{:.1f} ({:.1f})"),
+            "lost-kill": ("acknowledged writes lost: SIGKILL", _SHARE),
+            "lost-cut": ("the same: replication cut before", _SHARE),
+            "lost-hang": ("the same: acknowledged by the resumed primary", _SHARE),
+            "failed": ("repetitions that failed, and are in no figure", _SHARE),
         },
     ),
     "hosts": Table(
@@ -99,41 +91,12 @@ TABLES = {
             for route, client in (("direct", "the string of `haop dsn`"), ("endpoint", "through the endpoint"))
         },
     ),
-    "overhead": Table(
-        "transactions a second (of the single server's)",
-        {
-            "single": "a single PostgreSQL",
-            "async": "haop, async",
-            "sync": "sync",
-            "backups": "async with backups",
-            "endpoint": "async through the endpoint",
-        },
-        {
-            "write-1": ("pgbench's default script, 1 client", _RATE),
-            "write-8": ("the same, 8 clients", _RATE),
-            "read-8": ("select-only, 8 clients", _RATE),
-        },
-    ),
-    "endpoint": Table(
-        "medians",
-        {"endpoint": "through the endpoint", "direct": "directly", "pooler": "through PgBouncer"},
-        {
-            "kill-local": ("write gap of a killed primary, processes (slowest)", "{:.2f} s ({:.2f})"),
-            "kill-compose": ("the same on Compose", "{:.2f} s ({:.2f})"),
-            "read-1": ("pgbench, transactions a second: select-only, 1 client", "{:,.0f}"),
-            "read-8": ("select-only, 8 clients", "{:,.0f}"),
-            "write-8": ("default script, 8 clients", "{:,.0f}"),
-            "adoption": ("write gap of `haop adopt`, one run each: 15 MB; 1 GB", "{:.1f} s; {:.1f} s"),
-        },
-    ),
     "pooler": Table(
         "median (slowest)",
         {"pooler": "through the pooler", "direct": "a list of hosts", "defaults": "PgBouncer's defaults, not paused"},
         {
             "switchover-local": ("planned switchover, processes", _POOLED),
-            "kill-local": ("killed primary, processes", _POOLED),
             "switchover-compose": ("planned switchover, Compose", _POOLED),
-            "kill-compose": ("killed primary, Compose", _POOLED),
         },
     ),
     "django": Table(
@@ -168,7 +131,6 @@ TABLES = {
             "by-hand": ("the same by hand, without roles, TLS and verification (`up`, `compose`)", "{:.3g} s"),
             "status": ("`haop status` (`watch`, `hosts_status`)", "{:.2f} s"),
             "screen": ("`haop status --watch`, of a core (`watch`)", "{:.1f} %"),
-            "guard": ("the idle guard: of a core; memory; one run (`guard 3`)", "{:.2f} %; {:.0f} MiB"),
             "false": ("false failovers in 3 minutes of pgbench (`guard 3`)", "{}"),
             "false-saturated": ("the same in 10 minutes on a saturated machine (`guard 10 --idle`)", "{}"),
         },
@@ -187,7 +149,8 @@ def record(table: str, column: str, cells: Mapping[str, Cell], *, saturated: boo
     for row, cell in cells.items():
         if row not in TABLES[table].rows or column not in TABLES[table].columns:
             raise KeyError(f"the table {table} has no cell for {row}, {column}")
-        figures[table][row][column] = [round(each, 4) for each in (cell if isinstance(cell, Sequence) else [cell])]
+        numbers = cell if isinstance(cell, Sequence) else [cell]
+        figures[table][row][column] = cell if isinstance(cell, str) else [round(each, 4) for each in numbers]
     # One line for each cell, so that a diff shows the figures that changed.
     text = re.sub(r"\[[^]]*]", lambda cell: json.dumps(json.loads(cell[0])), json.dumps(figures, indent=2))
     FIGURES.write_text(text + "\n")
@@ -204,14 +167,14 @@ def page() -> str:
     return tables.sub(lambda found: markdown(found[1], figures[found[1]]), PAGE.read_text())
 
 
-def markdown(name: str, figures: Mapping[str, Mapping[str, Sequence[float]]]) -> str:
+def markdown(name: str, figures: Mapping[str, Mapping[str, Sequence[float] | str]]) -> str:
     if not any(figures.values()):
         return f"<!-- {name} -->\n"
     corner, columns, rows = TABLES[name]
     lines = [[f"<!-- {name} -->{corner}", *columns.values()], ["---"] * (len(columns) + 1)]
     for row, (label, form) in rows.items():
-        cells = figures[row]
-        lines.append([label, *(form.format(*cells[column]) if column in cells else "–" for column in columns)])
+        cells = (figures[row].get(column, "–") for column in columns)
+        lines.append([label, *(cell if isinstance(cell, str) else form.format(*cell) for cell in cells)])
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 

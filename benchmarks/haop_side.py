@@ -7,7 +7,6 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from types import MappingProxyType
 
 import psutil
 
@@ -24,7 +23,6 @@ from tests import support
 MAJOR = 15
 RUNTIMES = ("local", "compose")  # single-machine runtimes; hosts.py covers several hosts
 FAILOVER = "guard failover"
-_WARM_UP = re.compile(r"^ok warm the cache of \S+ +([0-9.]+) s", re.MULTILINE)
 _PHASE = re.compile(r"(?P<event>[a-z][a-z ]*?) (?P<node>[\w.-]+) \+(?P<seconds>[0-9.]+) s")
 
 
@@ -42,12 +40,7 @@ class HaopSide(Side):
         self.admin, self.application = cluster.accounts.admin, cluster.accounts.application
 
     def switchover(self, to: str) -> None:
-        steps = _finished(self.cluster.project.root, "switchover", "--to", to, "--yes").stderr
-        self.warm_up_seconds = sum(map(float, _WARM_UP.findall(steps)))
-
-    def stop(self, node: str) -> None:
-        """Stop through the runtime, without notice to the guard: `docker stop`, or SIGINT to the postmaster."""
-        self.cluster.runtime.stop(node)
+        haop(self.cluster.project.root, "switchover", "--to", to, "--yes")
 
     def rejoin(self, node: str, primary: str) -> None:
         """Nothing to do: the guard rejoins the node."""
@@ -130,27 +123,14 @@ def haop(root: Path, *words: str) -> str:
     Raises:
         CommandFailed: the command failed.
     """
-    return _finished(root, *words).stdout
-
-
-def _finished(root: Path, *words: str) -> subprocess.CompletedProcess[str]:
     done = subprocess.run((HAOP, "-C", str(root), *words), capture_output=True, text=True, check=False)
     if done.returncode:
         raise CommandFailed(f"haop {words[0]} ended with code {done.returncode}: {(done.stderr or done.stdout)[-500:]}")
-    return done
-
-
-def configured(root: Path, settings: Mapping[str, str]) -> Cluster:
-    """Put settings into the project's `[postgres.parameters]`."""
-    text = (root / "haop.toml").read_text()
-    for name, value in settings.items():
-        text = re.sub(r"(?m)^\[postgres\.parameters].*\n", rf'\g<0>{name} = "{value}"\n', text)
-    (root / "haop.toml").write_text(text)
-    return Cluster.of(load(root))
+    return done.stdout
 
 
 @contextmanager
-def haop_side(runtime: str, folder: Path, settings: Mapping[str, str] = MappingProxyType({})) -> Iterator[HaopSide]:
+def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
     """Run a haop cluster with a guard in a new folder, and destroy it afterwards.
 
     Raises:
@@ -160,7 +140,7 @@ def haop_side(runtime: str, folder: Path, settings: Mapping[str, str] = MappingP
     init_options = InitOptions(
         name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3)
     )
-    cluster = configured(initialise(folder / "shop", init_options).project.root, settings)
+    cluster = Cluster.of(load(initialise(folder / "shop", init_options).project.root))
     root = cluster.project.root
     try:
         haop(root, "up")

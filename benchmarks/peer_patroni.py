@@ -51,7 +51,6 @@ def patroni_cluster(
     nodes: int = 2,
     *,
     cache: Path | None = None,
-    settings: Mapping[str, str] = MappingProxyType({}),
 ) -> Iterator[PatroniPeer]:
     """Run etcd and `nodes` Patroni nodes on loopback; db1 is the primary and all others stream.
 
@@ -70,7 +69,7 @@ def patroni_cluster(
     client_port, peer_port, *ports = free_ports(2 + 2 * nodes)
     folder = Path(tempfile.mkdtemp(prefix="patroni-", dir=workdir.absolute()))
     users = {role: {"username": f"ha_{role}", "password": secrets.token_urlsafe()} for role in ROLES}
-    files = _write_configurations(folder, bindir.absolute(), client_port, ports, users, settings=settings)
+    files = _write_configurations(folder, bindir.absolute(), client_port, ports, users)
     with ExitStack() as stack:
         stack.callback(kill_leftovers, folder)
         store = stack.enter_context(running_agent(_etcd_argv(etcd, client_port, peer_port), folder / "etcd.log"))
@@ -161,25 +160,22 @@ def free_ports(count: int) -> list[int]:
 
 
 def _write_configurations(
-    folder: Path, bindir: Path, etcd_port: int, ports: list[int], users: dict[str, Any], *, settings: Mapping[str, str]
+    folder: Path, bindir: Path, etcd_port: int, ports: list[int], users: dict[str, Any]
 ) -> list[Path]:
     """Write each node's configuration as JSON, which is valid YAML; the nodes' user owns the files and the folder."""
     files = [folder / f"db{number}.yaml" for number in range(1, len(ports) // 2 + 1)]
     for file, *pair in zip(files, ports[::2], ports[1::2], strict=True):
         file.touch(mode=0o600)
-        file.write_text(_configuration(file, bindir, etcd_port, pair, users, settings=settings))
+        file.write_text(_configuration(file, bindir, etcd_port, pair, users))
     for path in (*files, folder):
         os.chown(path, identity().get("user", -1), identity().get("group", -1))
     return files
 
 
-def _configuration(
-    file: Path, bindir: Path, etcd: int, ports: list[int], users: dict[str, Any], *, settings: Mapping[str, str]
-) -> str:
+def _configuration(file: Path, bindir: Path, etcd: int, ports: list[int], users: dict[str, Any]) -> str:
     """One node's settings: the shortest timeouts that Patroni accepts, and no watchdog."""
     sql, api = (f"{HOST}:{port}" for port in ports)
     initdb = [{"encoding": "UTF8"}, {"locale": "C"}, {"auth": "scram-sha-256"}, "data-checksums"]
-    postgresql = {**_SETTINGS, "parameters": {**_SETTINGS["parameters"], **settings}}
     return json.dumps(
         {
             "scope": "peer",
@@ -188,7 +184,7 @@ def _configuration(
             "watchdog": {"mode": "off"},
             "restapi": {"listen": api, "connect_address": api, "authentication": users["superuser"]},
             "bootstrap": {
-                "dcs": {"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "postgresql": postgresql},
+                "dcs": {"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "postgresql": _SETTINGS},
                 "initdb": initdb,
             },
             "postgresql": {

@@ -5,7 +5,7 @@ From Debian's packages. Its connections use trust authentication and no TLS, whi
 
 import os
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -67,7 +67,7 @@ class PgafSide(Peer):
         self.admin = Trusted(user="postgres", password="", database="postgres")
         self.application = Trusted(user=APPLICATION, password="trusted", database=APPLICATION)
 
-    def make(self, settings: Mapping[str, str]) -> None:
+    def make(self) -> None:
         """Make and start the monitor, then one node after the other."""
         open_ = ("--auth", "trust", "--no-ssl", "--hostname", HOST)
         self._do("create", "monitor", "--pgport", str(self._monitor.port), *open_, node="monitor")
@@ -79,8 +79,6 @@ class PgafSide(Peer):
             where = ("--pghost", HOST, "--pgport", str(endpoint.port), "--listen", HOST, "--username", "postgres")
             named = ("--name", name, "--dbname", APPLICATION, "--monitor", uri)
             self._do("create", "postgres", *where, *named, *open_, node=name)
-            with (self.folder / name / "postgresql.conf").open("a") as file:
-                file.writelines(f"{setting} = '{value}'\n" for setting, value in settings.items())
             self.start(name)
             self._configure(endpoint, _NODE)
         self.await_ready()
@@ -95,10 +93,6 @@ class PgafSide(Peer):
 
     def switchover(self, to: str) -> None:
         self._do("perform", "promotion", node=to)
-
-    def stop(self, node: str) -> None:
-        """Stop the node's pg_autoctl, as a service manager does; that stops PostgreSQL."""
-        self.stop_agent(node)
 
     def rejoin(self, node: str, primary: str) -> None:
         """Restart the node's pg_autoctl if it has exited."""
@@ -140,7 +134,7 @@ def _answers(endpoint: Endpoint, login: Login) -> bool:
 
 
 @contextmanager
-def pgaf_side(bindir: Path, settings: Mapping[str, str], folder: Path) -> Iterator[PgafSide]:
+def pgaf_side(bindir: Path, folder: Path) -> Iterator[PgafSide]:
     """Run such a cluster in a new folder, owned by the servers' user; kill all its processes afterwards.
 
     Raises:
@@ -156,7 +150,7 @@ def pgaf_side(bindir: Path, settings: Mapping[str, str], folder: Path) -> Iterat
         stack.callback(kill_leftovers, folder)
         side = PgafSide(folder, bindir, run_as, stack)
         try:
-            side.make(settings)
+            side.make()
             yield side
         finally:
             side.kill_all()

@@ -1,4 +1,4 @@
-"""A local repmgr cluster, to compare `repmgr standby switchover` with haop's.
+"""A local repmgr cluster, for the failover benchmark.
 
 repmgr reaches the other machine by ssh. Both nodes are on this one, so an `ssh` that comes first in PATH runs the
 command at once, by a shell. This favours repmgr: no key is exchanged and no network is crossed, on any of its calls.
@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from types import MappingProxyType
 
 from psycopg import sql
 
@@ -32,6 +31,7 @@ unix_socket_directories = ''
 password_encryption = 'scram-sha-256'
 wal_retrieve_retry_interval = '100ms'
 wal_keep_size = '512MB'
+shared_preload_libraries = 'repmgr'
 """
 
 # repmgr passes options, the host, and then one string for the remote shell.
@@ -82,18 +82,9 @@ class RepmgrPeer:
 
 
 @contextmanager
-def repmgr_cluster(
-    bindir: Path,
-    folder: Path,
-    *,
-    services: bool,
-    automatic: bool = False,
-    settings: Mapping[str, str] = MappingProxyType({}),
-) -> Iterator[RepmgrPeer]:
+def repmgr_cluster(bindir: Path, folder: Path) -> Iterator[RepmgrPeer]:
     """Run two nodes on loopback, the second cloned and registered by repmgr, without repmgrd.
 
-    `services` gives repmgr the commands that start and stop a node; it has commands of its own otherwise. With
-    `automatic` the nodes are ready for a repmgrd each, which fails over.
     `bindir` has the programs of PostgreSQL and of repmgr; `folder`, new and empty, is given to the servers' user.
     All processes are stopped afterwards, also after a failed start; data and logs stay in `folder`.
 
@@ -103,15 +94,15 @@ def repmgr_cluster(
     """
     if not (bindir / "repmgr").exists():
         raise Refused(f"there is no repmgr in {bindir}", hint="apt-get install postgresql-15-repmgr")
-    peer = _prepared(bindir, folder, services=services, automatic=automatic)
+    peer = _prepared(bindir, folder)
     with ExitStack() as stack:
         stack.callback(kill_leftovers, folder)
-        _first_node(peer, folder, settings, automatic=automatic)
+        _first_node(peer, folder)
         _second_node(peer)
         yield peer
 
 
-def _prepared(bindir: Path, folder: Path, *, services: bool, automatic: bool) -> RepmgrPeer:
+def _prepared(bindir: Path, folder: Path) -> RepmgrPeer:
     """Write the configuration, passwords and the `ssh` of the nodes' user."""
     run_as = preflight.choose_user(None, folder / "db1")
     nodes = {f"db{number}": Endpoint(HOST, port) for number, port in enumerate(free_ports(2), start=1)}
@@ -120,10 +111,7 @@ def _prepared(bindir: Path, folder: Path, *, services: bool, automatic: bool) ->
         "password": admin.password,
         "pgpass": f"{HOST}:*:*:{admin.user}:{admin.password}\n",
         "ssh": _SSH,
-        **{
-            f"{node}.conf": _configuration(node, at.port, bindir, folder, services=services, automatic=automatic)
-            for node, at in nodes.items()
-        },
+        **{f"{node}.conf": _configuration(node, at.port, bindir, folder) for node, at in nodes.items()},
     }
     (folder / "bin").mkdir()
     for name, text in files.items():
@@ -136,7 +124,7 @@ def _prepared(bindir: Path, folder: Path, *, services: bool, automatic: bool) ->
     return RepmgrPeer(nodes, admin, application, folder, bindir, run_as)
 
 
-def _configuration(node: str, port: int, bindir: Path, folder: Path, *, services: bool, automatic: bool) -> str:
+def _configuration(node: str, port: int, bindir: Path, folder: Path) -> str:
     """One node's repmgr.conf."""
     data = folder / node
     conninfo = f"host={HOST} port={port} user=repmgr dbname=repmgr connect_timeout=2 passfile={folder}/pgpass"
@@ -151,36 +139,27 @@ def _configuration(node: str, port: int, bindir: Path, folder: Path, *, services
         "use_replication_slots": "yes",
         "reconnect_attempts": 2,
         "reconnect_interval": 1,
-        "node_rejoin_timeout": 600,  # at real size a rewound node may replay for minutes
-        "standby_reconnect_timeout": 600,  # repmgr refuses a shorter one
     }
-    if services:
-        control = f"{bindir}/pg_ctl -D {data} -l {data}.log -w"
-        settings |= {f"service_{each}_command": f"{control} {each}" for each in ("reload", "promote")}
-        settings |= {
-            "service_start_command": f"{control} {own} start",
-            "service_stop_command": f"{control} -m fast stop",
-            "service_restart_command": f"{control} -m fast {own} restart",
-        }
-    if automatic:
-        file = f"{folder}/{node}.conf"
-        settings |= {
-            "failover": "automatic",
-            "promote_command": f"{bindir}/repmgr standby promote -f {file}",
-            "follow_command": f"{bindir}/repmgr standby follow -f {file} --upstream-node-id=%n",
-            "monitor_interval_secs": 1,
-        }
+    control, file = f"{bindir}/pg_ctl -D {data} -l {data}.log -w", f"{folder}/{node}.conf"
+    settings |= {f"service_{each}_command": f"{control} {each}" for each in ("reload", "promote")}
+    settings |= {
+        "service_start_command": f"{control} {own} start",
+        "service_stop_command": f"{control} -m fast stop",
+        "service_restart_command": f"{control} -m fast {own} restart",
+        "failover": "automatic",
+        "promote_command": f"{bindir}/repmgr standby promote -f {file}",
+        "follow_command": f"{bindir}/repmgr standby follow -f {file} --upstream-node-id=%n",
+        "monitor_interval_secs": 1,
+    }
     return "".join(f"{name}='{value}'\n" for name, value in settings.items())
 
 
-def _first_node(peer: RepmgrPeer, folder: Path, settings: Mapping[str, str], *, automatic: bool) -> None:
+def _first_node(peer: RepmgrPeer, folder: Path) -> None:
     """Make the primary, its databases and its roles, and register it."""
     secret = ("--pwfile", f"{folder}/password", "--auth", "scram-sha-256")
     peer.program("initdb", "-D", "db1", "-U", "repmgr", *secret, "-E", "UTF8", "--locale", "C", "--data-checksums")
     with (folder / "db1" / "postgresql.conf").open("a") as file:
-        file.write(_SETTINGS + "".join(f"{name} = '{value}'\n" for name, value in settings.items()))
-        if automatic:
-            file.write("shared_preload_libraries = 'repmgr'\n")
+        file.write(_SETTINGS)
     peer.repmgr("db1", "node", "service", "--action", "start")
     owner = peer.application
     with connected(peer.nodes["db1"], peer.admin, answer_seconds=30) as connection:

@@ -1,7 +1,7 @@
 """Patroni and repmgr as sides of the failover benchmark."""
 
 import secrets
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -38,10 +38,6 @@ class PatroniSide(Peer):
 
     def switchover(self, to: str) -> None:
         run((*self._peer.patronictl, "switchover", "--candidate", to, "--force", "peer"))
-
-    def stop(self, node: str) -> None:
-        """Stop the node's Patroni, as a service manager does; that stops PostgreSQL."""
-        self.stop_agent(node)
 
     def rejoin(self, node: str, primary: str) -> None:
         """Restart the node's Patroni if it has exited."""
@@ -85,11 +81,6 @@ class RepmgrSide(Peer):
         """`repmgr standby switchover`, which pauses both repmgrd meanwhile."""
         self._peer.switchover(to)
 
-    def stop(self, node: str) -> None:
-        """Stop the node's repmgrd, then run `pg_ctl stop`."""
-        self.stop_agent(node)
-        self._stop_server(node)
-
     def rejoin(self, node: str, primary: str) -> None:
         """Stop the node if it still runs, run `repmgr node rejoin` with a rewind, and start its repmgrd.
 
@@ -128,15 +119,15 @@ class RepmgrSide(Peer):
 
 
 @contextmanager
-def patroni_side(bindir: Path, settings: Mapping[str, str], folder: Path) -> Iterator[PatroniSide]:
+def patroni_side(bindir: Path, folder: Path) -> Iterator[PatroniSide]:
     """Run a Patroni cluster; Patroni is installed once, next to the folder."""
-    with patroni_cluster(bindir, folder, cache=folder.parent / "cache", settings=settings) as peer:
+    with patroni_cluster(bindir, folder, cache=folder.parent / "cache") as peer:
         side = PatroniSide(peer, bindir)
         make_application(side.nodes["db1"], side.admin, side.application)
         yield side
 
 
 @contextmanager
-def repmgr_side(bindir: Path, settings: Mapping[str, str], folder: Path) -> Iterator[RepmgrSide]:
-    with repmgr_cluster(bindir, folder, services=True, automatic=True, settings=settings) as peer, ExitStack() as stack:
+def repmgr_side(bindir: Path, folder: Path) -> Iterator[RepmgrSide]:
+    with repmgr_cluster(bindir, folder) as peer, ExitStack() as stack:
         yield RepmgrSide(peer, bindir, stack)

@@ -1,6 +1,6 @@
-"""Planned switchovers and killed primaries, as 20 clients see them with and without the pooler.
+"""Planned switchovers, as 20 clients see them with and without the pooler.
 
-All clients write in transactions of two statements, and reconnect after an error. The guard replaces a killed node.
+All clients write in transactions of two statements, and reconnect after an error.
 "Defaults" is a second PgBouncer that is never paused and lacks haop's `server_login_retry`; it gets five runs. The
 runtime is local; the argument `compose` selects Compose, without pgbench and "defaults". pgbench aborts a client at its
 first error, so its exit code shows whether there was one.
@@ -12,10 +12,8 @@ import signal
 import statistics
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from pathlib import Path
 
 import psutil
@@ -30,7 +28,7 @@ from haop.model.service import Endpoint
 from haop.system.programs import spawn
 from haop.system.waiting import wait_until
 from tests import support
-from tests.guard.conftest import await_healthy, await_primary, await_watching
+from tests.guard.conftest import await_healthy, await_watching
 from tests.pooler.support import answers, await_writes, clients, pooled, pooler_dsn
 
 _CLIENTS = 20
@@ -45,25 +43,24 @@ def main(runtime: str) -> None:
         sides = {"pooler": pooler_dsn(shop), "direct": direct}
         if runtime == "local":
             sides[_DEFAULTS] = until.enter_context(defaults(shop))
-        compare("switchover", shop, sides, partial(switch, shop))
-        compare("kill", shop, sides, partial(kill, shop))
+        compare(shop, sides)
         if runtime == "local":
             with_pgbench(shop)
 
 
-def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable[[], None]) -> None:
-    """Measure the same event on each side in turn."""
+def compare(shop: Cluster, sides: Mapping[str, str]) -> None:
+    """Measure a switchover on each side in turn."""
     found: Mapping[str, list[tuple[int, float]]] = {name: [] for name in sides}
     for run in range(RUNS):
         for name, conninfo in sides.items():
             if name == _DEFAULTS and run >= 5:
                 continue
-            await_ready(shop)
+            await_healthy(shop)
             with clients(conninfo, _CLIENTS) as writers:
-                event()
+                succeeds((HAOP, "-C", str(shop.project.root), "switchover", "--yes"))
                 await_writes(writers)
             found[name].append((sum(len(c.errors) for c in writers), max(c.longest for c in writers)))
-    print(f"\n{title}: errors of all clients, and the longest time until a transaction succeeded")
+    print("\nerrors of all clients, and the longest time until a transaction succeeded")
     for name, runs in found.items():
         errors, longest = [each for each, _ in runs], [each for _, each in runs]
         print(
@@ -72,24 +69,7 @@ def compare(title: str, shop: Cluster, sides: Mapping[str, str], event: Callable
             flush=True,
         )
         cell = (statistics.median(errors), statistics.median(longest), max(longest))
-        record("pooler", name, {f"{title}-{shop.project.spec.runtime}": cell})
-
-
-def await_ready(shop: Cluster) -> None:
-    """Wait until every standby streams and the guard has seen that; otherwise it would restart a killed primary."""
-    await_healthy(shop)
-    time.sleep(3)  # the guard probes every second
-
-
-def switch(shop: Cluster) -> None:
-    succeeds((HAOP, "-C", str(shop.project.root), "switchover", "--yes"))
-
-
-def kill(shop: Cluster) -> None:
-    """Kill the primary and wait for the guard's failover."""
-    old = support.primary_of(shop)
-    shop.runtime.kill(old)
-    await_primary(shop, but=old)
+        record("pooler", name, {f"switchover-{shop.project.spec.runtime}": cell})
 
 
 def with_pgbench(shop: Cluster) -> None:

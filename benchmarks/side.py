@@ -3,15 +3,11 @@
 A *node* is a PostgreSQL server plus, for a peer, its agent process. A fault hits both.
 """
 
-import os
-import select
 import signal
-import threading
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
-from time import monotonic
 from typing import TYPE_CHECKING
 
 import psutil
@@ -20,7 +16,6 @@ from psycopg import sql
 from haop.errors import CommandFailed, ConnectionFailed
 from haop.model.service import Endpoint
 from haop.postgres.connection import Login, connected
-from haop.system import pidfd
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 
@@ -41,15 +36,10 @@ class Side(ABC):
     admin: Login
     application: Login
     rejoins_itself = False  # whether a killed node rejoins without an operator
-    warm_up_seconds = 0.0  # how long the last switchover loaded the standby's cache before it began
 
     @abstractmethod
     def switchover(self, to: str) -> None:
         """Promote that standby with the side's switchover command, and wait for the command."""
-
-    @abstractmethod
-    def stop(self, node: str) -> None:
-        """Stop the node cleanly, without notice to the failover manager, and wait for the command."""
 
     @abstractmethod
     def rejoin(self, node: str, primary: str) -> None:
@@ -156,34 +146,6 @@ def _signal_all(side: Side, node: str, number: signal.Signals) -> list[psutil.Pr
         if number is not signal.SIGKILL:
             processes = side.processes(node)
     return sent
-
-
-@contextmanager
-def exit_time(process: psutil.Process) -> Iterator[list[float]]:
-    """Yield a list that holds the monotonic time of the process's exit when the block is left.
-
-    Raises:
-        CommandFailed: the process had not exited 30 s after the block.
-    """
-    ended: list[float] = []
-    handle = pidfd.of(process.pid)
-
-    def watch() -> None:
-        poll = select.poll()
-        poll.register(handle, select.POLLIN)
-        poll.poll()
-        ended.append(monotonic())
-
-    watcher = threading.Thread(target=watch, daemon=True)
-    watcher.start()
-    try:
-        yield ended
-        watcher.join(30)
-        if not ended:
-            raise CommandFailed(f"process {process.pid} did not end")
-    finally:
-        if ended:
-            os.close(handle)
 
 
 def make_application(endpoint: Endpoint, admin: Login, application: Login) -> None:

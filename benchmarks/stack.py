@@ -1,0 +1,146 @@
+"""An application's Compose stack, as it is or adopted, and what it takes of the machine."""
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import psutil
+import psycopg
+
+from benchmarks.timing import HAOP
+from haop.system.waiting import wait_until
+from tests import support
+
+MAJOR = 17
+_DATA = "/var/lib/postgresql/data"
+_FILE = """\
+services:
+  db:
+    image: postgres:{major}
+    restart: always
+    environment: {{POSTGRES_USER: shop, POSTGRES_PASSWORD: secret}}
+    ports: ["127.0.0.1:{port}:5432"]
+    volumes: ["data:{data}"]
+    healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 10s, retries: 30}}
+  app:
+    image: postgres:{major}
+    init: true
+    entrypoint: [sleep, infinity]
+    environment: {{PGHOST: db, PGUSER: shop, PGPASSWORD: secret}}
+volumes: {{data: {{}}}}
+"""
+
+
+class Stack:
+    """A database, and a container in which pgbench stands for the application."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.name, self.is_adopted = folder, folder.name, False
+        self.cluster = f"{self.name}-ha"
+        port = support.free_ports(1)
+        self.conninfo = f"host=127.0.0.1 port={port} user=shop password=secret connect_timeout=5"
+        folder.mkdir(mode=0o755)
+        (folder / "compose.yaml").write_text(_FILE.format(major=MAJOR, port=port, data=_DATA))
+
+    def run(self, *argv: str) -> str:
+        done = subprocess.run(argv, cwd=self.folder, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise SystemExit(
+                f"{' '.join(argv)} ended with code {done.returncode}: {(done.stderr or done.stdout)[-500:]}"
+            )
+        return done.stdout
+
+    def adopt(self) -> None:
+        self.run(HAOP, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
+        self.is_adopted = True
+        if f"/{self.cluster}-guard-1" not in {each["Name"] for each in self._containers()}:
+            raise SystemExit("the guard is no service on this machine, so its cost would be missing")
+
+    def pgbench(self, *arguments: str, **variables: str) -> tuple[str, ...]:
+        """The command that runs pgbench in the application's container."""
+        environment = (f"--env={name}={value}" for name, value in variables.items())
+        return ("docker", "exec", *environment, f"{self.name}-app-1", "pgbench", *arguments)
+
+    def sql(self, statement: str) -> list[tuple[Any, ...]]:
+        with psycopg.connect(self.conninfo, autocommit=True) as connection:
+            cursor = connection.execute(statement)
+            return cursor.fetchall() if cursor.description else []
+
+    def await_ready(self) -> None:
+        """Wait until it answers; if it is adopted, until `haop status` is content."""
+
+        def is_ready() -> bool:
+            with suppress(psycopg.Error):
+                lag = "SELECT FROM pg_stat_replication WHERE pg_current_wal_lsn() - replay_lsn < 2^20"
+                status = (HAOP, "-C", str(self.folder / self.cluster), "status")
+                return bool(self.sql(lag if self.is_adopted else "SELECT")) and not (
+                    self.is_adopted and subprocess.run(status, capture_output=True, check=False).returncode
+                )
+            return False
+
+        wait_until(is_ready, deadline=600, pause=0.5, waiting_for=f"{self.name} to be ready")
+
+    def server(self) -> dict[str, Any]:
+        """Docker's details of the container that takes the writes."""
+        [(node,)] = self.sql("SHOW cluster_name")
+        name = f"{self.cluster}-{node}-1" if self.is_adopted else f"{self.name}-db-1"
+        return dict(json.loads(self.run("docker", "inspect", name))[0])
+
+    def groups(self) -> list[Path]:
+        """The cgroups that count the processor time of each container but the application's; version 1 or 2."""
+        found = []
+        for container in self._containers():
+            lines = Path(f"/proc/{container['State']['Pid']}/cgroup").read_text().splitlines()
+            paths = dict(line.split(":", 2)[1:] for line in lines)
+            controller = next((name for name in paths if "cpuacct" in name), "")
+            found.append(Path(f"/sys/fs/cgroup/{controller}{paths[controller]}"))
+        return found
+
+    def remove(self) -> None:
+        commands = [("docker", "compose", "down", "--timeout", "1")]
+        if (self.folder / self.cluster).exists():
+            commands.append((HAOP, "-C", self.cluster, "switchover", "db1", "--yes"))  # else haop deletes nothing
+            commands.append((HAOP, "-C", self.cluster, "down", "--volumes", "--yes"))
+        commands.append(("docker", "compose", "--file", "compose.yaml", "down", "--volumes"))
+        commands.append(("docker", "volume", "rm", "--force", f"{self.name}_haop-empty"))
+        for argv in commands:
+            subprocess.run(argv, cwd=self.folder, capture_output=True, check=False)
+
+    def _containers(self) -> list[dict[str, Any]]:
+        listed = self.run("docker", "ps", "--quiet", "--filter", f"name=^{self.name}-").split()
+        found = json.loads(self.run("docker", "inspect", *listed))
+        return [each for each in found if each["Name"] != f"/{self.name}-app-1"]
+
+
+@contextmanager
+def running(folder: Path) -> Iterator[Stack]:
+    stack = Stack(folder)
+    try:
+        stack.run("docker", "compose", "up", "--detach")
+        stack.await_ready()
+        yield stack
+    finally:
+        stack.remove()
+
+
+def cpu_seconds(group: Path) -> float:
+    if (group / "cpuacct.usage").exists():
+        return int((group / "cpuacct.usage").read_text()) / 1e9
+    return int((group / "cpu.stat").read_text().split()[1]) / 1e6
+
+
+def memory_bytes(group: Path) -> int:
+    """The proportional set size of its processes: what several of them share counts once."""
+    total = 0
+    for process in (group / "cgroup.procs").read_text().split():
+        with suppress(psutil.Error):
+            total += psutil.Process(int(process)).memory_full_info().pss
+    return total
+
+
+def empty_volume(server: dict[str, Any]) -> None:
+    [volume] = (Path(mount["Source"]) for mount in server["Mounts"] if mount["Destination"] == _DATA)
+    subprocess.run(("find", str(volume), "-mindepth", "1", "-delete"), capture_output=True, check=False)
