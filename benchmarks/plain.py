@@ -165,10 +165,8 @@ def large(sides: Sides, runs: int) -> None:
     for _ in range(min(runs, _LARGE_RUNS)):
         for name, side in sides.items():
             side.await_ready()
-            # It ends with its connections.
-            with subprocess.Popen(
-                side.pgbench("-n", "-c8", "-T60"), stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT
-            ):
+            load = side.pgbench("-n", "-c8", "-T60")  # it ends with its connections
+            with subprocess.Popen(load, stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT):
                 found[name].append(Outage(side, kill, after=_LARGE_LOAD_SECONDS))
     show("kill-large", *map(_gaps, found.values()))
 

@@ -48,9 +48,7 @@ class Stack:
     def run(self, *argv: str) -> str:
         done = subprocess.run(argv, cwd=self.folder, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise SystemExit(
-                f"{' '.join(argv)} ended with code {done.returncode}: {(done.stderr or done.stdout)[-500:]}"
-            )
+            raise SystemExit(f"{' '.join(argv)} failed: {(done.stderr or done.stdout)[-500:]}")
         return done.stdout
 
     def adopt(self) -> None:

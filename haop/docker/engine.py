@@ -69,6 +69,8 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
             _require_local(address)
         _check_socket(address)
         client = docker.APIClient(**parameters, version="auto", timeout=seconds)
+        # A socket needs no proxy and no .netrc. The search for them takes a quarter of each request.
+        client.trust_env = not client.base_url.startswith("http+docker://")
         if tuple(int(part) for part in client.api_version.split(".")) >= _OLDEST_API:
             return client
         version = client.version()["Version"]

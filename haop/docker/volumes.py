@@ -25,7 +25,8 @@ def users(client: docker.APIClient, volume: str, *, stopped: bool = False) -> li
     """
     with translate_errors(f"list the containers that use {volume}"):
         listed: list[dict[str, Any]] = client.containers(all=stopped)
-    folder = _folder(client, volume)
+    mounts = (mount for container in listed for mount in container["Mounts"] if mount.get("Name") == volume)
+    folder = next((mount["Source"] for mount in mounts if mount.get("Source")), None) or _folder(client, volume)
     others = (container for container in listed if INTERNAL not in container["Labels"])
     return [c for c in others if any(_mounts_volume(mount, volume, folder) for mount in c["Mounts"])]
 

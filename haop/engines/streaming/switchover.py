@@ -145,7 +145,8 @@ class Switchover:
             raise
         with stopping:  # Docker needs some tenths of a second more; synchronous commits wait for the other standbys
             self._members.repoint_standbys(status, self.plan.new, self._note)
-            self._runtime.prepare_create()
+            if self._is_restart:
+                self._runtime.prepare_create()
 
     def _fence_if_dead(self) -> bool:
         self._dead = self._members.data.fence_dead(self.plan.old)
