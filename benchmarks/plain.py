@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from datetime import datetime
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -29,6 +30,7 @@ from benchmarks import gaps, stack
 from benchmarks.figures import Cell, record
 from benchmarks.side import TABLE
 from benchmarks.stack import Stack
+from benchmarks.timing import HAOP
 from haop.errors import DeadlineExceeded
 from haop.system.waiting import wait_until
 from tests import support
@@ -47,7 +49,7 @@ _LOADS = {
     "write-8-direct": ("-c8", "disable", True),
 }
 _WATCH_SECONDS = 30
-_CALM_SECONDS = 5  # Docker delays the restart of a container that has run for less than 10 s
+_CALM_SECONDS = 10  # Docker delays the restart of a container that has run for less
 _LARGE_SCALE, _LARGE_RUNS, _LARGE_LOAD_SECONDS = 51, 3, 15  # with accounts of 1 kB, which load faster: 5 GB
 _FIRST_ROWS = count(0, 1_000_000)
 
@@ -177,6 +179,8 @@ class Outage:
     def __init__(self, side: Stack, fault: Fault, after: float = 1.0) -> None:
         side.sql(TABLE)
         server = side.server()
+        started = datetime.fromisoformat(server["State"]["StartedAt"])
+        time.sleep(max(0.0, started.timestamp() + _CALM_SECONDS - time.time()))
         self.gap: float | None = None  # None: writes did not come back
         with gaps.running([(gaps.WRITER, "write", side.conninfo, next(_FIRST_ROWS))]) as ledger:
             time.sleep(after)
@@ -193,14 +197,14 @@ class Outage:
                 self.gap = ended - begun
         if fault is hang and not side.is_adopted:
             side.run("docker", "unpause", server["Id"])
+        if fault is lose_volume and side.is_adopted:  # haop cannot know whether writes were lost, and says so
+            side.run(HAOP, "-C", side.cluster, "acknowledge", "--yes")
         side.await_ready()
         written, kept = {each.number for each in ledger.acknowledged()}, set()
         with suppress(psycopg.errors.UndefinedTable):
             kept = {number for (number,) in side.sql("SELECT id FROM gaps")}
         self.written, self.lost = len(written), len(written - kept)
         print(f"  {side.name}: {vars(self)}", flush=True)
-        if fault is kill and side.is_adopted:  # once a round
-            time.sleep(_CALM_SECONDS)
 
 
 def _gaps(outages: Sequence[Outage]) -> Cell:

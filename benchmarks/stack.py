@@ -65,7 +65,7 @@ class Stack:
     def sql(self, statement: str) -> list[tuple[Any, ...]]:
         with psycopg.connect(self.conninfo, autocommit=True) as connection:
             cursor = connection.execute(statement)
-            return cursor.fetchall() if cursor.description else []
+            return cursor.fetchall() if cursor.description is not None else []
 
     def await_ready(self) -> None:
         """Wait until it answers; if it is adopted, until `haop status` is content."""

@@ -8,11 +8,9 @@ serve() {
     mkdir -p "$HAOP_STATE"
     end_watchers
     rm -f "$HAOP_STATE"/*
-    mkfifo "$HAOP_STATE/nodes.pipe"
     trap end_watchers EXIT
     if [ "${HAOP_LEADER_KEY:-}" ]; then note_start; fi
     cd "${0%/*}"
-    watch_nodes &
     if [ "${HAOP_LEADER_KEY:-}" ]; then watch_voters & fi
     announce
     if [ "${HAOP_REPLICA_PORT:-}" ]; then serve_reads "$@" & fi
@@ -31,7 +29,7 @@ note_start() {
 note_stop() { if [ "${HAOP_LEADER_KEY:-}" ]; then rm -f "$is_serving"; fi; }
 note_death() { date +%s >"$HAOP_STATE/died"; }
 
-serve_reads() {  # in the background: a second HAProxy, which uses the same reports
+serve_reads() {  # in the background: a second HAProxy
     export HAOP_LEADS_TO=standby HAOP_PORT="$HAOP_REPLICA_PORT"
     run_haproxy "$@"
     kill "$$"
@@ -40,6 +38,7 @@ serve_reads() {  # in the background: a second HAProxy, which uses the same repo
 run_haproxy() {  # its command; returns if it ends by itself
     config=$HAOP_STATE/$HAOP_LEADS_TO.cfg errors=$HAOP_STATE/$HAOP_LEADS_TO.errors
     configure >"$config"
+    start_watchers
     while :; do
         # follow.lua logs each change of the route; HAProxy's own log would repeat it.
         HAOP_PARENT=$$ "$@" -db -f "$config" 2>"$errors" &

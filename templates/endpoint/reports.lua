@@ -1,6 +1,8 @@
 -- The roles of the nodes. For each, endpoint.sh keeps a psql that reads a named pipe, and writes its answers to a file.
 
 local SILENT_SECONDS = 0.4 -- a hung server accepts connections, but never responds
+local STUCK_SECONDS = 5 -- without a report, after which the session is renewed: an answer may have been lost
+local PREFIX = os.getenv("HAOP_LEADS_TO") .. "-" -- of the files
 
 local nodes = {} -- by the number of their server in HAProxy
 local rounds = 0 -- of questions
@@ -8,11 +10,11 @@ local written_at = 0 -- when a primary's WAL was last seen to grow
 local listed -- the nodes of haop.toml, as endpoint.sh knows them
 
 -- The script of an earlier release restarts a killed HAProxy with this file, and has no pipes: let it end.
-assert(io.open(FOLDER .. "nodes.pipe", "r+")):close()
+assert(io.open(FOLDER .. PREFIX .. "nodes.pipe", "r+")):close()
 
 local function note_report(node, line)
     local was = node.role
-    node.line, node.answered, node.asked_at = line, node.asked, nil
+    node.line, node.answered, node.asked_at, node.heard_at = line, node.asked, nil, now()
     node.name, node.role = line:match("^(%S+) (%S+)")
     if node.role == "primary" and was ~= "primary" then node.primary_since = now() end
     if node.role == "standby" then node.streamed = now() end
@@ -24,11 +26,11 @@ end
 
 local function read_nodes()
     for number = 1, 64 do
-        local line = read(number)
+        local line = read(PREFIX .. number)
         if not line then return end
         if not nodes[number] then
             if line:sub(-1) ~= "\n" then return end
-            nodes[number] = { server = core.backends.nodes.servers["node" .. number], streamed = 0, asked = 0 }
+            nodes[number] = { server = core.backends.nodes.servers["node" .. number], streamed = 0, asked = 0, closed_at = 0 }
         end
         -- Without its end, the line is being written.
         if line ~= nodes[number].line and line:sub(-1) == "\n" then note_report(nodes[number], line) end
@@ -37,29 +39,35 @@ end
 
 -- For reading, too: then opening does not wait for a reader, and writing does not fail without one.
 local function open_pipe(name)
-    local pipe = io.open(FOLDER .. name .. ".pipe", "r+")
+    local pipe = io.open(FOLDER .. PREFIX .. name .. ".pipe", "r+")
     if pipe then pipe:setvbuf("no") end
     return pipe
 end
 
--- A node has at most one open question, so its pipe cannot fill up. A new session reports without being asked.
-local function ask_nodes()
-    rounds = rounds + 1
-    for number, node in ipairs(nodes) do
-        local is_new = not node.pipe
-        node.pipe = node.pipe or open_pipe(number)
-        if node.pipe and not node.asked_at and (is_new or node.role ~= "gone") then
-            if node.role ~= "gone" then node.pipe:write("EXECUTE report \\g ", number, "\n") end
-            node.asked, node.asked_at = rounds, now()
-        end
-    end
+-- psql ends at the end of its input. If its server hangs, it keeps the open question instead.
+local function close_session(node)
+    if not node.pipe then return end
+    node.pipe:close()
+    node.pipe, node.closed_at = nil, now()
+    if node.role == "gone" then node.asked_at = nil end
 end
 
-local function close_sessions()
-    for _, node in ipairs(nodes) do
-        if node.pipe then node.pipe:close() end
-        node.pipe, node.asked_at = nil, nil
+-- A node has at most one open question, so its pipe cannot fill up. A new session reports without being asked.
+local function ask(node, number)
+    if node.pipe and now() - node.heard_at > STUCK_SECONDS then close_session(node) end
+    local is_new = not node.pipe
+    if is_new then
+        if now() - node.closed_at < 0.1 then return end -- else psql would not notice that it was closed
+        node.pipe, node.heard_at = open_pipe(number), now()
     end
+    if not node.pipe or node.asked_at or (node.role == "gone" and not is_new) then return end
+    if node.role ~= "gone" then node.pipe:write("EXECUTE report \\g ", PREFIX, number, "\n") end
+    node.asked, node.asked_at = rounds, now()
+end
+
+local function ask_nodes()
+    rounds = rounds + 1
+    for number, node in ipairs(nodes) do ask(node, number) end
 end
 
 local function wake_watcher()

@@ -34,11 +34,11 @@ query() {  # host, port, arguments of psql
 }
 
 # Reports once, then runs the requests on its input. Succeeds if follow.lua has closed the pipe.
-report_roles() {  # the number of a node, its name, host, port
+report_roles() {  # the file of a node, its name, host, port
     query "$3" "$4" -c "$(report_statement "$2" "$(reported_place "$3" "$4")")" -c "\\o $1" -c 'EXECUTE report' -c '\o' -f -
 }
 
-watch_node() {  # the number of a node, its name
+watch_node() {  # the file of a node, its name
     cd "$HAOP_STATE"
     attempts=0 failures=0 problem=
     # Opening the pipe waits until follow.lua wants reports.
@@ -46,6 +46,7 @@ watch_node() {  # the number of a node, its name
         place=$(awk -v name="$2" '$1 == name { print $2, $3 }' "$HAOP_SECRETS/nodes")
         begun=$(date +%s) attempts=$((attempts + 1)) why='' is_closed=
         if [ "$place" ] && why=$(report_roles "$@" "${place% *}" "${place#* }" 2>&1); then is_closed=yes; fi
+        if ! script_is_running; then return; fi  # the file belongs to the next script
         read -r _ role _ <"$1" || role=
         echo "$2 gone $attempts" >"$1" || true
         if [ "$is_closed" ]; then continue; fi
@@ -60,19 +61,25 @@ watch_node() {  # the number of a node, its name
     done
 }
 
-# follow.lua writes a line to nodes.pipe if `haop up` has changed the nodes: a restart would disconnect all clients.
-watch_nodes() {
+# follow.lua writes a line to the pipe if `haop up` has changed the nodes: a restart would disconnect all clients.
+watch_nodes() {  # the pipe
     known=' ' count=0
-    while script_is_running && [ -p "$HAOP_STATE/nodes.pipe" ]; do
+    while script_is_running && [ -p "$1" ]; do
         while read -r name _; do
             case $known in *" $name "*) continue ;; esac
             known="$known$name " count=$((count + 1))
-            mkfifo "$HAOP_STATE/$count.pipe"
-            echo "$name gone" >"$HAOP_STATE/$count"
-            watch_node "$count" "$name" </dev/null &
+            mkfifo "$HAOP_STATE/$HAOP_LEADS_TO-$count.pipe"
+            echo "$name gone" >"$HAOP_STATE/$HAOP_LEADS_TO-$count"
+            watch_node "$HAOP_LEADS_TO-$count" "$name" </dev/null &
         done <"$HAOP_SECRETS/nodes"
         read -r _
-    done <>"$HAOP_STATE/nodes.pipe"
+    done
+}
+
+start_watchers() {
+    set -- "$HAOP_STATE/$HAOP_LEADS_TO-nodes.pipe"
+    mkfifo "$1"
+    watch_nodes "$1" <>"$1" &
 }
 
 end_watchers() {  # those that wait for a pipe would outlive this script

@@ -222,6 +222,39 @@ def test_no_watcher_outlives_its_script(shop, number):
         up(shop, Quiet())
 
 
+@only_local  # the script is the same on both runtimes; its files are easier to reach
+def test_session_whose_report_was_lost_is_renewed(shop):
+    state = shop.project.state / "local" / "endpoint" / "state"
+    primary = support.primary_of(shop)
+    (report,) = (path for path in state.glob("primary-?") if primary in path.read_text())
+
+    def is_lost():
+        report.write_text(f"{primary} gone\n")
+        time.sleep(1.2)
+        return "gone" in report.read_text()
+
+    wait_until(is_lost, deadline=30, waiting_for="the endpoint to take the primary for gone")
+    with connect(shop) as link:
+        assert link.execute("SHOW cluster_name").fetchone() == (primary,)
+
+
+def test_questions_of_the_endpoint_are_not_logged(shop):
+    primary = support.primary_of(shop)
+    support.sql(shop, primary, "ALTER SYSTEM SET log_statement = 'all'")
+    try:
+        support.sql(shop, primary, "SELECT pg_reload_conf()")
+        wait_until(
+            lambda: node_behind_endpoint(shop) and any("SHOW" in each.message for each in shop.runtime.logs([primary])),
+            deadline=30,
+            waiting_for="a statement in the log",
+        )
+        assert node_behind_endpoint(shop) == primary
+        assert not [each for each in shop.runtime.logs([primary]) if "EXECUTE report" in each.message]
+    finally:
+        support.sql(shop, primary, "ALTER SYSTEM RESET log_statement")
+        support.sql(shop, primary, "SELECT pg_reload_conf()")
+
+
 def test_login_warning_does_not_close_endpoint(shop):
     """A collation version mismatch causes such a warning; so does an invalid role setting."""
     primary, role = support.primary_of(shop), shop.secrets.monitor_user

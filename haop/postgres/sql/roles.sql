@@ -27,6 +27,11 @@ BEGIN
     IF NOT has_function_privilege(current_setting('haop.monitor'), 'pg_stat_file(text, boolean)', 'EXECUTE') THEN
         EXECUTE format('GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO %I', current_setting('haop.monitor'));
     END IF;
+    -- It asks before each connection of a client, which would fill the log of a server that logs every statement.
+    IF (SELECT rolconfig IS NULL FROM pg_roles WHERE rolname = current_setting('haop.monitor')) THEN
+        EXECUTE format('ALTER ROLE %I SET log_statement = none', current_setting('haop.monitor'));
+        EXECUTE format('ALTER ROLE %I SET log_min_duration_statement = -1', current_setting('haop.monitor'));
+    END IF;
     IF NOT missing THEN
         RETURN;
     END IF;
