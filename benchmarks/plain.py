@@ -198,7 +198,7 @@ class Outage:
         if fault is hang and not side.is_adopted:
             side.run("docker", "unpause", server["Id"])
         if fault is lose_volume and side.is_adopted:  # haop cannot know whether writes were lost, and says so
-            side.run(HAOP, "-C", side.cluster, "acknowledge", "--yes")
+            side.run(HAOP, "-C", side.cluster, "acknowledge")
         side.await_ready()
         written, kept = {each.number for each in ledger.acknowledged()}, set()
         with suppress(psycopg.errors.UndefinedTable):
