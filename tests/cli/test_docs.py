@@ -159,10 +159,12 @@ def test_the_benchmark_tables_have_the_recorded_figures() -> None:
     assert re.findall(r"<!-- (\w+) -->", text) == [*figures.TABLES] == [*json.loads(figures.FIGURES.read_text())]
 
 
-def test_the_readme_repeats_the_recorded_failover_figures() -> None:
-    kill = json.loads(figures.FIGURES.read_text())["failover"]["kill"]
-    (local, _), (compose, _) = kill["haop, local processes"], kill["haop, Compose"]
-    assert f"{local:.2f} s (local processes) or {compose:.2f} s (Docker Compose)" in (ROOT / "README.md").read_text()
+def test_the_readme_repeats_the_recorded_figures() -> None:
+    plain, readme = json.loads(figures.FIGURES.read_text())["plain"], (ROOT / "README.md").read_text()
+    kill, reads, writes = plain["kill"], float(plain["read-8-tls"]["ratio"]), float(plain["write-8-tls"]["ratio"])
+    assert f"restart in {kill['plain'][0]:.2f} s | failover in {kill['adopted'][0]:.2f} s" in readme
+    assert f"failover in {plain['hang']['adopted'][0]:.2f} s" in readme
+    assert f"reads {reads * 100:.0f} %, writes {writes * 100:.0f} %" in readme
 
 
 def test_a_benchmark_records_a_figure_only_for_its_kind_of_machine(
