@@ -11,6 +11,7 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
 from haop.model.service import State
+from haop.project import replacement
 from haop.system.progress import Progress
 
 
@@ -22,6 +23,10 @@ def renew(cluster: Cluster, progress: Progress) -> None:
         return
     with connect_client() as docker:
         found = docker.of_service(lines)
+    if not found and replacement.pending(cluster.project):  # as after the loss of the machine
+        start(cluster, progress)
+        placeholder.mark(cluster, state)
+        return
     is_renamed = found and found["Labels"].get(ADOPTED) not in {None, lines.project.name}
     if is_renamed or findings.has_outdated_clients(cluster):
         with progress.step(f"replace the container of {lines.service}"):

@@ -13,7 +13,7 @@ from haop.backup.recovery import Recovery
 from haop.backup.repository import Backup, History, Line, Repository, local_time
 from haop.backup.restore import require_hosts, restorable, restore_node
 from haop.backup.service import BackupService, OffsiteStore, started
-from haop.cluster import Cluster
+from haop.cluster import Cluster, adopted_volume
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
@@ -238,11 +238,17 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     spec = cluster.project.spec
     services = BackupService.all_of(cluster, running=False)
     declared.check(cluster)
-    _require_empty(cluster)
+    require_hosts(cluster)
+    cluster.runtime.check_image()
+    # Only a container can tell whether an adopted volume is empty.
+    _require_empty(cluster, [node.name for node in spec.nodes if node.name not in spec.adopted])
     folder.check(cluster, restoring=True)
+    if spec.adopted:
+        adopted_volume.create_missing(cluster)
     cluster.runtime.check(cluster.settings())
     render.write(cluster.project, cluster.stack())
     cluster.runtime.create(cluster.services(), progress.step)
+    _require_empty(cluster, [*spec.adopted])
     with _services_stopped_on_error(cluster):
         service = _best(services, request.target)
     node = restore_node(service, spec.nodes[0].name)
@@ -291,11 +297,8 @@ def note_of_new_cluster(recovery: Recovery) -> str:
     return repository.note(recovery.repository.history, end, writer)
 
 
-def _require_empty(cluster: Cluster) -> None:
-    require_hosts(cluster)
-    cluster.runtime.check_image()
-    nodes = cluster.project.spec.nodes
-    if left := [node.name for node in nodes if cluster.runtime.state(node.name).state is not State.ABSENT]:
+def _require_empty(cluster: Cluster, nodes: Sequence[str]) -> None:
+    if left := [name for name in nodes if cluster.runtime.state(name).state is not State.ABSENT]:
         hint = "to restore a cluster that has data: haop restore"
         raise Refused(f"{' and '.join(left)} already {'have' if len(left) > 1 else 'has'} data", hint=hint)
 

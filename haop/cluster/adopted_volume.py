@@ -1,10 +1,11 @@
-"""Runs `adopted.sh` on the volume of a stopped node: its owner may have put other files there."""
+"""An adopted volume may be missing, or its owner may have put other files there, which `adopted.sh` recognises."""
 
 from contextlib import closing, suppress
 from dataclasses import replace
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
+from haop.model.config.spec import node_image
 from haop.model.service import State
 from haop.model.status import put_back_error
 
@@ -20,6 +21,17 @@ def run(cluster: Cluster, node: str, *arguments: str) -> str:
             return b"".join(output).decode(errors="replace").strip()
     except HaopError as error:
         raise HaopError(f"in the volume of {node}: {error.message.partition(': ')[2] or error.message}") from error
+
+
+def create_missing(cluster: Cluster, *others: str) -> None:
+    """For another machine: create the adopted volume empty, and these other volumes or folders."""
+    from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+    spec = cluster.project.spec
+    docker = cluster.runtime.containers(spec.nodes[0].name)
+    for source in (*spec.adopted.values(), *others):
+        if not volumes.exists(docker.client, source):
+            helpers.ensure_folder(docker, node_image(spec), source)
 
 
 def count_stop(cluster: Cluster) -> None:

@@ -82,7 +82,8 @@ def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
     if not exists(client, volume):
         raise Refused(
             f"the adopted volume {volume} of {node} is missing, and haop does not create it again",
-            hint=f"restore it, or remove `volume` from {node} in haop.toml: {node} then gets a new volume",
+            hint="if all nodes are lost: haop up --from-backup; "
+            f"else restore it, or remove `volume` from {node} in haop.toml: {node} then gets a new volume",
         )
     others = [c["Names"][0].lstrip("/") for c in users(client, volume) if "io.haop.id" not in c["Labels"]]
     if others:

@@ -12,7 +12,7 @@ from haop.adoption import application
 from haop.adoption import copy as copies
 from haop.adoption.record import Record
 from haop.backup.config import archives
-from haop.cluster import Cluster
+from haop.cluster import Cluster, adopted_volume
 from haop.docker import compose, engine, helpers, lineage, volumes
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed, ConnectionFailed, DeadlineExceeded, HaopError, Refused
@@ -289,9 +289,7 @@ def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
     """Create every container once: a missing image, folder or port must show today, and not in the emergency."""
     project, runtime = whole.project, whole.runtime
     docker = runtime.containers(project.spec.nodes[0].name)
-    for source in (*project.spec.adopted.values(), *(source for source, _, _ in project.spec.compose.mounts)):
-        if not volumes.exists(docker.client, source):
-            helpers.ensure_folder(docker, node_image(project.spec), source)
+    adopted_volume.create_missing(whole, *(source for source, _, _ in project.spec.compose.mounts))
     for archive in archives(project.spec.sidecars).values():
         helpers.ensure_folder(docker, node_image(project.spec), archive.repository)
     runtime.check(whole.settings())

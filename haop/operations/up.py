@@ -61,9 +61,7 @@ def up(
     declarations = declarations and not (replaced and replacement.Task.DECLARATIONS in replaced.tasks)
     if declarations:
         declared.check(cluster)
-    for feature in features():
-        while feature.follow_changes(cluster, progress):
-            cluster = Cluster.of(load(cluster.project.root))
+    cluster = follow_changes(cluster, progress)
     attempt = partial(
         _up, progress=progress, consent=consent, prune=prune, accept_loss=accept_loss, declarations=declarations
     )
@@ -72,6 +70,14 @@ def up(
             return attempt(placement.for_up(cluster, progress))
     except NotPlaced as error:
         return attempt(placement.adopt(Cluster.of(load(cluster.project.root)), error.instead))
+
+
+def follow_changes(cluster: Cluster, progress: Progress) -> Cluster:
+    """The cluster, once `haop.toml` and `.env` follow what has changed around them, such as the project's path."""
+    for feature in features():
+        while feature.follow_changes(cluster, progress):
+            cluster = Cluster.of(load(cluster.project.root))
+    return cluster
 
 
 def _up(

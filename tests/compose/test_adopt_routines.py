@@ -201,6 +201,25 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
 
 
 @pytest.mark.matrix_only
+@pytest.mark.parametrize("volume", ["missing", "empty"])
+def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder, volume):
+    with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
+        assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done
+        succeed(haop, "backup")
+        stack.compose("down", "--volumes", "--timeout", "1")
+        support.destroy(stack.cluster)
+        try_docker("volume", "rm", f"{stack.name}_data")
+        assert try_docker("volume", "inspect", f"{stack.name}_data").returncode
+        if volume == "empty":
+            docker("volume", "create", f"{stack.name}_data")
+        succeed(haop, "up", "--from-backup", "--yes")
+        stack.compose("up", "--detach", "--wait")
+        assert (stack.sql(ROWS), "data-kept" in findings(haop)) == ("1000", False)
+        succeed(haop, "adopt", "--undo", "--yes")
+        assert stack.await_sql(ROWS) == "1000"
+
+
+@pytest.mark.matrix_only
 def test_restore_keeps_the_password_that_the_application_has_got_since(haop, folder):
     with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
         assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done

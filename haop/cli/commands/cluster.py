@@ -76,6 +76,7 @@ def up(
     from haop.cli.commands.setup import warn_about_git_clean
     from haop.cli.output.console import ERR, Steps, warn
     from haop.operations import placement, render
+    from haop.operations.up import follow_changes
     from haop.operations.up import up as operation
 
     request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
@@ -105,7 +106,7 @@ def up(
     if from_backup:
         from haop.backup.from_backup import begin
 
-        cluster = placement.for_up(cluster, Steps())
+        cluster = placement.for_up(follow_changes(cluster, Steps()), Steps())
         recovery, origin = begin(cluster, request, Steps())
         restore_options.print_result(recovery, as_json=as_json)
     assessment = operation(cluster, Steps(), consent(yes=yes), prune=prune, accept_loss=accept_loss)
