@@ -36,6 +36,7 @@ HEAD = """\
 
 A project has two files that you edit: `haop.toml` describes the cluster, and [`.env`](#env) has its passwords. After a
 change of either, run `haop up`. haop refuses an unknown key or an invalid value in `haop.toml`, and names the key.
+It also refuses either file if it is larger than 64 MiB, and tables or lists that are nested more than 100 deep.
 
 A default is what applies when the key is missing; `haop init` writes other values for some keys. The
 [cheat sheet](cheat-sheet.md#values) shows how to write durations, sizes and times of day.

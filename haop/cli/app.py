@@ -124,10 +124,10 @@ def _reporting_errors() -> Iterator[None]:
             raise typer.Exit(terminal.report_error(refusal) or 2) from None
         json_output.print_error(error.format_message(), error.ctx and f"{error.ctx.command_path} --help", 2)
         raise
-    except typer.Abort:  # Ctrl-C or Ctrl-D at a question
-        json_output.print_error("interrupted at a question", None, 1)
-        raise
-    except KeyboardInterrupt:
+    except (typer.Abort, KeyboardInterrupt) as error:
+        if isinstance(error, typer.Abort) and not isinstance(error.__context__, KeyboardInterrupt):  # Ctrl-D
+            json_output.print_error("interrupted at a question", None, 1)
+            raise
         sys.stderr.write("\ninterrupted\n")
         json_output.print_error("interrupted", None, 130)
         raise typer.Exit(130) from None

@@ -1,15 +1,15 @@
 """The value of `DATABASES`: read from files, environment variables or a haop project."""
 
+import io
 import os
-import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from haop.django.routes import ANY, PREFER_STANDBY, READ_WRITE
 from haop.model import authentication
+from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec
-from haop.model.config.table import SpecError
 
 DEFAULT, REPLICA = "default", "replica"
 ENGINE = "haop.django.postgresql"
@@ -129,8 +129,8 @@ def _from_project(folder: str | Path | None) -> dict[str, Any]:
     if root is None:
         return {MISSING: f"{_URL}_FILE and {_URL} are not set, and there is no {_CONFIG} in this folder or above it"}
     try:
-        spec = ClusterSpec.from_toml(tomllib.loads((root / _CONFIG).read_text(encoding="utf-8")))
-    except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError, SpecError) as error:
+        spec = ClusterSpec.from_toml(reading.parse(reading.read_text(root / _CONFIG)))
+    except (OSError, ValueError) as error:
         raise _error(f"{root / _CONFIG}: {error}") from None
     authority = root / ".haop" / "tls" / "ca.crt"
     verification = dict(authentication.verification_parameters(str(authority) if authority.exists() else None))
@@ -160,8 +160,8 @@ def _password(path: Path) -> str:
     import dotenv  # noqa: PLC0415 - only needed with a haop project
 
     try:
-        password = dotenv.dotenv_values(path, interpolate=False).get(_PASSWORD)
-    except (OSError, UnicodeDecodeError) as error:
+        password = dotenv.dotenv_values(stream=io.StringIO(reading.read_text(path)), interpolate=False).get(_PASSWORD)
+    except (OSError, ValueError) as error:
         raise _error(f"{path}: cannot be read ({error})") from None
     if not password:
         raise _error(f"{path}: {_PASSWORD} is missing or empty")

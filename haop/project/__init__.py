@@ -9,7 +9,6 @@ import os
 import re
 import shlex
 import stat
-import tomllib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, fields, replace
@@ -21,6 +20,7 @@ from typing import Any, Self
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN, ADMIN_KEY, derived_password
+from haop.model.config import reading
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.spec import ClusterSpec
@@ -227,8 +227,8 @@ class Project:
                 f"{path}: readable by others (mode {mode & 0o777:o})", hint=f"chmod 600 {shlex.quote(str(path))}"
             )
         try:
-            values = dotenv.dotenv_values(path, interpolate=False, encoding="utf-8-sig")
-        except (OSError, UnicodeDecodeError) as error:
+            values = dotenv.dotenv_values(stream=io.StringIO(reading.read_text(path)), interpolate=False)
+        except (OSError, ValueError) as error:
             raise BadConfiguration(f"{path}: cannot be read ({error})") from error
         unused = set() if self.spec.deployment.in_containers else {"cluster_id"}
         more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
@@ -243,9 +243,8 @@ class Project:
         from dotenv.parser import parse_stream  # noqa: PLC0415 - as in `secrets`
 
         try:
-            with (self.source / ENV).open(encoding="utf-8-sig") as file:
-                lines = {line.key: line for line in parse_stream(file)}
-        except (OSError, UnicodeDecodeError):  # `secrets` reports it
+            lines = {line.key: line for line in parse_stream(io.StringIO(reading.read_text(self.source / ENV)))}
+        except (OSError, ValueError):  # `secrets` reports it
             return ()
         return tuple(
             Finding(
@@ -314,8 +313,8 @@ def _records(root: Path, home: Path | None) -> Path:
 
 def _home(root: Path) -> Path | None:
     """The home that `.env` names; without that file, the one to which `.haop` has links."""
-    with suppress(OSError):
-        if found := cluster_id((root / ENV).read_bytes()):
+    with suppress(OSError, reading.LimitError):
+        if found := cluster_id(reading.read_bytes(root / ENV)):
             return placements.home_of(found)
     return records.linked_home(root / STATE)
 
@@ -490,22 +489,34 @@ def _trusted(root: Path) -> Path:
 
 def _document(path: Path) -> Mapping[str, Any]:
     try:
-        return tomllib.loads(path.read_text(encoding="utf-8-sig"))
-    except tomllib.TOMLDecodeError as error:
-        hint = 'all values but numbers, true and false need quotes, as in keep = "30 days"'
-        is_value = str(error).startswith(("Invalid value", "Expected newline", "Unclosed array"))
-        raise BadConfiguration(f"{path} is not valid TOML: {error}", hint=hint if is_value else None) from error
+        return reading.parse(reading.read_text(path))
     except FileNotFoundError as error:
         raise BadConfiguration(f"{path} is missing", hint="write the applied one again: haop join") from error
-    except (OSError, UnicodeDecodeError) as error:
+    except (OSError, UnicodeDecodeError, reading.LimitError) as error:
         raise BadConfiguration(f"{path} cannot be read: {error}") from error
+    except ValueError as error:
+        twice = re.match(r"Cannot overwrite a value \(at line (\d+)", str(error))
+        hint = _stray_key_hint(path, line=int(twice[1])) if twice else None
+        if str(error).startswith(("Invalid value", "Expected newline", "Unclosed array")):
+            hint = 'all values but numbers, true and false need quotes, as in keep = "30 days"'
+        raise BadConfiguration(f"{path} is not valid TOML: {error}", hint=hint) from error
 
 
 def _spec(path: Path, document: Mapping[str, Any], placement: Placement = _DEFAULT_PLACEMENT) -> ClusterSpec:
     try:
         return ClusterSpec.from_toml(document, _kinds(placement))
     except SpecError as error:
-        raise BadConfiguration(f"{path}: {error}", hint=f"the comments in {CONFIG} explain each key") from error
+        hint = _stray_key_hint(path, key=error.key.rpartition(".")[2])
+        raise BadConfiguration(f"{path}: {error}", hint=hint or f"the comments in {CONFIG} explain each key") from error
+
+
+def _stray_key_hint(path: Path, *, key: str | None = None, line: int | None = None) -> str | None:
+    """A hint if that key, or the one on that line, was uncommented without the header of its table."""
+    with suppress(OSError, ValueError):
+        for number, (name, header) in reading.stray_keys(reading.read_text(path)).items():
+            if name == key or number == line:
+                return f"{name} belongs to {header}: remove the # before that header, too"
+    return None
 
 
 def _kinds(placement: Placement) -> list[type[Sidecar]]:

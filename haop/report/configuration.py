@@ -1,12 +1,12 @@
 """What a report takes from `haop.toml` and `.env`, also if haop refuses them. It never takes a comment."""
 
 import re
-import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import Any
 
+from haop.model.config import reading
 from haop.report.redaction import HIDDEN, Redactor
 
 # The keys whose values are names. Messages may contain them, too.
@@ -38,15 +38,15 @@ _VARIABLE = re.compile(r"(?m)^[ \t]*(#[ \t]*)?(?:export[ \t]+)?(\w+)[ \t]*=(.*)$
 
 def parse(text: str) -> dict[str, Any]:
     """The tables of `haop.toml`; if it is not TOML, those of its lines that are."""
-    with suppress(tomllib.TOMLDecodeError):
-        return tomllib.loads(text)
+    with suppress(ValueError):
+        return reading.parse(text)
     kept = ""
     document: dict[str, Any] = {}
     for number, line in enumerate(text.splitlines()):
         # The keys below a broken heading must not become those of the table above it.
         for candidate in (line, f"[unreadable_{number}]") if line.lstrip().startswith("[") else (line,):
-            with suppress(tomllib.TOMLDecodeError):
-                document, kept = tomllib.loads(f"{kept}{candidate}\n"), f"{kept}{candidate}\n"
+            with suppress(ValueError):
+                document, kept = reading.parse(f"{kept}{candidate}\n"), f"{kept}{candidate}\n"
                 break
     return document
 

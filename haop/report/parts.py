@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 from haop import __version__, project
 from haop.cluster import Cluster
 from haop.errors import BadConfiguration, HaopError
+from haop.model.config import reading
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
@@ -231,6 +232,7 @@ def _docker() -> str:
 
 def _read(path: Path) -> str:
     with os.fdopen(private_files.regular(path), encoding="utf-8-sig", errors="replace") as file:
+        reading.require_size(os.fstat(file.fileno()).st_size)
         return file.read()
 
 

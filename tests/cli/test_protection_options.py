@@ -66,6 +66,20 @@ def test_a_terminal_asks_again_after_a_bad_answer_and_does_not_show_the_address(
     assert project.spec.sidecars["backup"].repository == str(folder / "kept")
 
 
+@pytest.mark.parametrize(("key", "code"), [(b"\x03", 130), (b"\x04", 1)], ids=["Ctrl-C", "Ctrl-D"])
+def test_exit_code_of_an_interrupted_question(folder, key, code):
+    ours, theirs = pty.openpty()
+    printed = b""
+    argv = ("setsid", "--ctty", "--wait", sys.executable, "-m", "haop", *INIT)
+    with subprocess.Popen(argv, cwd=folder, stdin=theirs, stdout=theirs, stderr=theirs) as init:
+        os.close(theirs)
+        while not (b"Folder for" in printed and printed.endswith(b": ")):
+            printed += os.read(ours, 4096)
+        os.write(ours, key)
+    os.close(ours)
+    assert (init.returncode, (folder / "shop" / "haop.toml").exists()) == (code, False)
+
+
 def test_redis_takes_another_port_if_its_own_is_in_use(haop, folder):
     with socket.socket() as holder:
         with suppress(OSError):  # then another program has it

@@ -357,3 +357,10 @@ def test_clients_and_standbys_use_verified_tls(folder: Path, runtime: str) -> No
         certificates.authority(foreign, "another")
         with pytest.raises(psycopg.OperationalError, match="certificate verify failed"):
             support.connect(cluster, "db1", replace(login, ca=foreign / "ca.crt"))
+
+
+def test_cluster_that_was_stopped_on_purpose_says_so(haop, folder) -> None:
+    with support.running(support.make_project(folder / "shop")):
+        assert haop("-C", "shop", "down").code == 0
+        done = haop("-C", "shop", "status")
+        assert (done.code, "stopped on purpose, with haop down" in done.out) == (4, True), done

@@ -269,7 +269,9 @@ def offer_install(ctx: typer.Context) -> None:
     question = "\nAfter a reboot there is no failover and no alert until the guard runs. Start the guard at boot?"
     try:
         agreed = typer.confirm(question, default=True, err=True)
-    except typer.Abort:  # Ctrl-C or Ctrl-D is no answer
+    except typer.Abort as error:  # Ctrl-D is no answer
+        if isinstance(error.__context__, KeyboardInterrupt):
+            raise
         typer.echo(err=True)
         return
     boot.remember_answer(project)

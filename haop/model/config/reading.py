@@ -1,0 +1,71 @@
+"""Reads `haop.toml` and `.env` within limits, so that a wrong file is refused at once."""
+
+import re
+import tomllib
+from pathlib import Path
+from typing import Any
+
+MAX_BYTES = 64 * 2**20
+MAX_DEPTH = 100
+_TOO_DEEP = f"its tables and lists are nested more than {MAX_DEPTH} deep"
+# The parser's time and memory grow with the square of the number of parts.
+_LONG_KEY = re.compile(rf"""(?m)^[ \t\[]*+(?:(?:[\w-]++|"[^"\n]*+"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{MAX_DEPTH}}}""")
+# A table's header that is a comment, more comments, and a key that is none.
+_STRAY_KEY = re.compile(r"(?m)^# ?(\[\[?[\w.]+\]\]?).*\n(?:#(?! ?\[).*\n)*+[ \t]*(\w+)[ \t]*=")
+
+
+class LimitError(ValueError):
+    """A file is too large, or nested too deeply."""
+
+
+def read_bytes(path: Path) -> bytes:
+    """The content of a file.
+
+    Raises:
+        OSError: it cannot be read.
+        LimitError: it is too large.
+    """
+    with path.open("rb") as file:
+        content = file.read(MAX_BYTES + 1)
+    require_size(len(content))
+    return content
+
+
+def require_size(size: int) -> None:
+    if size > MAX_BYTES:
+        raise LimitError(f"it is larger than {MAX_BYTES >> 20} MiB")
+
+
+def read_text(path: Path) -> str:
+    """As `read_bytes`, without a byte order mark and with plain line ends. `UnicodeDecodeError`: it is not UTF-8."""
+    return read_bytes(path).decode("utf-8-sig").replace("\r\n", "\n").replace("\r", "\n")
+
+
+def parse(text: str) -> dict[str, Any]:
+    """The tables of a TOML text.
+
+    Raises:
+        ValueError: it is not TOML, or nested too deeply.
+    """
+    if _LONG_KEY.search(text):
+        raise LimitError(_TOO_DEEP)
+    try:
+        document = tomllib.loads(text)
+    except RecursionError:
+        raise LimitError(_TOO_DEEP) from None
+    level: list[Any] = [document]
+    for _ in range(MAX_DEPTH + 1):
+        values = (value for each in level for value in (each.values() if isinstance(each, dict) else each))
+        level = [value for value in values if isinstance(value, dict | list)]
+    if level:
+        raise LimitError(_TOO_DEEP)
+    return document
+
+
+def stray_keys(text: str) -> dict[int, tuple[str, str]]:
+    r"""By their line: the first key below each header that is still a comment, and that header.
+
+    >>> stray_keys("[guard]\n\n# [pooler]  # PgBouncer\n# port = 1\nsize = 2\n")
+    {5: ('size', '[pooler]')}
+    """
+    return {text.count("\n", 0, found.end()) + 1: (found[2], found[1]) for found in _STRAY_KEY.finditer(text)}

@@ -1,0 +1,56 @@
+"""Files that cannot be a project's `haop.toml` or `.env`, and a key that was uncommented without its table."""
+
+import re
+
+import pytest
+
+from haop.model.config.reading import MAX_BYTES, MAX_DEPTH
+from haop.project import load
+
+
+@pytest.fixture
+def shop(haop, folder):
+    assert haop("init", "shop", "--runtime", "local").code == 0
+    return folder / "shop"
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("x = " + "[" * 20_000 + "]" * 20_000, "nested more than 100 deep"),
+        ("x = " + "{y = " * 20_000 + "1" + "}" * 20_000, "nested more than 100 deep"),
+        ("x = " + "[" * MAX_DEPTH + "]" * MAX_DEPTH, "nested more than 100 deep"),
+        ("x." * 200_000 + "y = 1", "nested more than 100 deep"),
+        ("[" + '"x" . ' * 200_000 + "y]", "nested more than 100 deep"),
+        ("x = " + "1" * 5000, "is not valid TOML"),
+    ],
+    ids=["lists", "inline tables", "just too deep", "dotted key", "header", "number"],
+)
+def test_what_the_parser_cannot_take_is_refused(haop, shop, text, reason):
+    with (shop / "haop.toml").open("a") as file:
+        file.write(f"\n{text}\n")
+    done = haop("-C", "shop", "render")
+    assert (done.code, reason in done.err, len(done.err) < 1000) == (2, True, True), done.err[:1000]
+
+
+@pytest.mark.parametrize("name", ["haop.toml", ".env"])
+def test_a_huge_file_is_refused(haop, shop, name):
+    with (shop / name).open("a") as file:
+        file.truncate(MAX_BYTES + 1)
+    done = haop("-C", "shop", "up")
+    assert (done.code, f"{name}" in done.err, "larger than 64 MiB" in done.err) == (2, True, True), done
+
+
+def test_long_comments_load(shop):
+    with (shop / "haop.toml").open("a") as file:
+        file.write(f"# {'x.' * 1_000_000}\n")
+    assert load(shop).spec.name == "shop"
+
+
+@pytest.mark.parametrize(("table", "key"), [("[drills]", "every"), ("[backup]", "keep"), ("[[databases]]", "name")])
+def test_key_that_was_uncommented_without_its_table_names_that_table(haop, shop, table, key):
+    config = shop / "haop.toml"
+    edited, count = re.subn(rf"(?m)^(# {re.escape(table)}.*\n(?:#.*\n)*?)# (?={key} =)", r"\1", config.read_text())
+    config.write_text(edited)
+    done = haop("-C", "shop", "render")
+    assert (count, done.code, f"{key} belongs to {table}" in done.err) == (1, 2, True), done
