@@ -1,6 +1,7 @@
 """Shared by the commands: options, opening the project, confirmations, and repair after an interruption."""
 
 import os
+import re
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -108,10 +109,16 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
 
 
 def lead_out(ctx: typer.Context, error: HaopError) -> None:
-    """Replace a hint whose command would be refused, because this one has left its work unfinished."""
-    if project := ctx.meta.get(PROJECT):
-        from haop.project import unfinished
+    """Replace a hint whose command would be refused, because this one has left its work unfinished.
 
+    Also one about a parameter that is a key of another table.
+    """
+    if project := ctx.meta.get(PROJECT):
+        from haop.model.config.reading import stray_key_hint
+        from haop.project import CONFIG, unfinished
+
+        if unknown := re.search(r'unrecognized configuration parameter "(\w+)"', error.message):
+            error.hint = stray_key_hint(project.root / CONFIG, key=unknown[1]) or error.hint
         with suppress(OSError):
             error.hint = unfinished.leading_out(project)(error.hint)
 

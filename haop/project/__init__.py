@@ -496,7 +496,7 @@ def _document(path: Path) -> Mapping[str, Any]:
         raise BadConfiguration(f"{path} cannot be read: {error}") from error
     except ValueError as error:
         twice = re.match(r"Cannot overwrite a value \(at line (\d+)", str(error))
-        hint = _stray_key_hint(path, line=int(twice[1])) if twice else None
+        hint = reading.stray_key_hint(path, line=int(twice[1])) if twice else None
         if str(error).startswith(("Invalid value", "Expected newline", "Unclosed array")):
             hint = 'all values but numbers, true and false need quotes, as in keep = "30 days"'
         raise BadConfiguration(f"{path} is not valid TOML: {error}", hint=hint) from error
@@ -506,17 +506,8 @@ def _spec(path: Path, document: Mapping[str, Any], placement: Placement = _DEFAU
     try:
         return ClusterSpec.from_toml(document, _kinds(placement))
     except SpecError as error:
-        hint = _stray_key_hint(path, key=error.key.rpartition(".")[2])
+        hint = reading.stray_key_hint(path, key=error.key.rpartition(".")[2])
         raise BadConfiguration(f"{path}: {error}", hint=hint or f"the comments in {CONFIG} explain each key") from error
-
-
-def _stray_key_hint(path: Path, *, key: str | None = None, line: int | None = None) -> str | None:
-    """A hint if that key, or the one on that line, was uncommented without the header of its table."""
-    with suppress(OSError, ValueError):
-        for number, (name, header) in reading.stray_keys(reading.read_text(path)).items():
-            if name == key or number == line:
-                return f"{name} belongs to {header}: remove the # before that header, too"
-    return None
 
 
 def _kinds(placement: Placement) -> list[type[Sidecar]]:

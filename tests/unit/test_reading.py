@@ -52,5 +52,5 @@ def test_key_that_was_uncommented_without_its_table_names_that_table(haop, shop,
     config = shop / "haop.toml"
     edited, count = re.subn(rf"(?m)^(# {re.escape(table)}.*\n(?:#.*\n)*?)# (?={key} =)", r"\1", config.read_text())
     config.write_text(edited)
-    done = haop("-C", "shop", "render")
+    done = haop("-C", "shop", "up")
     assert (count, done.code, f"{key} belongs to {table}" in done.err) == (1, 2, True), done

@@ -2,6 +2,7 @@
 
 import re
 import tomllib
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -62,10 +63,11 @@ def parse(text: str) -> dict[str, Any]:
     return document
 
 
-def stray_keys(text: str) -> dict[int, tuple[str, str]]:
-    r"""By their line: the first key below each header that is still a comment, and that header.
-
-    >>> stray_keys("[guard]\n\n# [pooler]  # PgBouncer\n# port = 1\nsize = 2\n")
-    {5: ('size', '[pooler]')}
-    """
-    return {text.count("\n", 0, found.end()) + 1: (found[2], found[1]) for found in _STRAY_KEY.finditer(text)}
+def stray_key_hint(path: Path, *, key: str | None = None, line: int | None = None) -> str | None:
+    """A hint if that key of `haop.toml`, or the one on that line, was uncommented without the header of its table."""
+    with suppress(OSError, ValueError):
+        text = read_text(path)
+        for found in _STRAY_KEY.finditer(text):
+            if found[2] == key or (line and text.count("\n", 0, found.end()) + 1 == line):
+                return f"{found[2]} belongs to {found[1]}: remove the # before that header, too"
+    return None
