@@ -26,7 +26,7 @@ def shop(haop, folder):
     ],
     ids=["lists", "inline tables", "just too deep", "dotted key", "header", "number"],
 )
-def test_what_the_parser_cannot_take_is_refused(haop, shop, text, reason):
+def test_deeply_nested_or_invalid_toml_is_refused(haop, shop, text, reason):
     with (shop / "haop.toml").open("a") as file:
         file.write(f"\n{text}\n")
     done = haop("-C", "shop", "render")
