@@ -49,7 +49,11 @@ def alert_row(alert: Alert) -> str:
         for code in selector.code.split("|")
         for labels in [(selector.node, selector.severity)]
     )
-    other = "any other error, and most warnings" if alert is OTHER else "none; an event"
+    other = (
+        "most other errors and warnings; [each finding](troubleshooting.md) names its alert"
+        if alert is OTHER
+        else "none; an event"
+    )
     delay = elapsed_seconds(alert.seconds) if alert.seconds else "none"
     return f"| `{alert.name}` | {', '.join(codes) or other} | {delay} | {alert.severity} |"
 

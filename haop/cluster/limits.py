@@ -27,23 +27,7 @@ LONG_TRANSACTION_SECONDS = 900.0
 DEADLOCKS, DEADLOCKS_SECONDS = 10, 3600.0
 FORCED_CHECKPOINTS, CHECKPOINTS_SECONDS = 5, 1800.0  # a backup or a rejoin requests a few, too
 
-# The findings that can be more than information. They are no problem of replication, and a switchover may help.
-DANGER_CODES = frozenset({"disk-short", "slot-growing", "transaction-id-age", "certificate-ends"})
-# The findings that report the same problem of a node as another one does.
-_COVERED_BY = {
-    "disk-filling": {"disk-short"},
-    "connections-high": {"connections-short"},
-    "slot-growing": {"slot-inactive", "slot-unknown"},
-}
 _MAKE_ROOM = "free disk space or enlarge the disk, but delete nothing in pg_wal; to see what retains WAL: haop doctor"
-
-
-def without_repeats(findings: Sequence[Finding]) -> Iterator[Finding]:
-    """The findings, without information that another finding about the same node gives."""
-    for finding in findings:
-        covering = _COVERED_BY.get(finding.code, ()) if finding.severity is Severity.INFO else ()
-        if not any(other.code in covering and other.node == finding.node for other in findings):
-            yield finding
 
 
 def distinct_disks(spec: ClusterSpec, disks: Mapping[str, DiskFacts | Gap]) -> Iterator[tuple[list[str], DiskFacts]]:

@@ -3,10 +3,12 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from haop.cluster import limits
+from haop import catalogue
 from haop.doctor import fixes
+from haop.doctor.check import Check, CheckOutcome, Diagnosis, Group
 from haop.doctor.checks.cluster import CLUSTER
 from haop.doctor.checks.containers import CONTAINERS
+from haop.doctor.checks.hazards import HAZARDS
 from haop.doctor.checks.hosts import HOSTS
 from haop.doctor.checks.machine import MACHINE
 from haop.doctor.checks.servers import SERVERS
@@ -18,16 +20,16 @@ from haop.doctor.facts import Facts
 from haop.doctor.fixes import Fix
 from haop.doctor.gather import gather
 from haop.errors import HaopError
-from haop.model.diagnosis import Check, CheckOutcome, Diagnosis, Group
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.project import Project
 
-REGISTRY: tuple[Check[Facts], ...] = (
+REGISTRY: tuple[Check, ...] = (
     *PROJECT,
     *MACHINE,
     *CLUSTER,
     *HOSTS,
+    *HAZARDS,
     *SETTINGS,
     *SERVERS,
     *UNREPLICATED,
@@ -46,7 +48,8 @@ class Examination:
     @property
     def findings(self) -> tuple[Finding, ...]:
         """All findings, each problem once, errors first."""
-        findings = limits.without_repeats([each for diagnosis in self.diagnoses for each in diagnosis.findings])
+        found = [each for diagnosis in self.diagnoses for each in diagnosis.findings]
+        findings = (each for each in found if not _repeats(each, found))
         return tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
 
     @property
@@ -61,6 +64,13 @@ class Examination:
         return tuple(diagnosis for diagnosis in self.diagnoses if diagnosis.outcome is outcome)
 
 
+def _repeats(finding: Finding, others: Sequence[Finding]) -> bool:
+    """Whether it is information that another finding about the same node gives, too."""
+    entry = catalogue.find(finding.code)
+    covering = entry.covered_by if entry and finding.severity is Severity.INFO else ()
+    return any(other.code in covering and other.node == finding.node for other in others)
+
+
 def examine(project: Project) -> Examination:
     """Gather all facts and judge them. Never fails, whatever is broken."""
     return judge(gather(project))
@@ -69,9 +79,9 @@ def examine(project: Project) -> Examination:
 def judge(facts: Facts) -> Examination:
     """Run every check of this runtime; findings of `haop status` without a check are included."""
     checks = [check for check in REGISTRY if check.runtime in {None, facts.spec.runtime}]
-    known = {check.code for check in REGISTRY}
+    known = {check.code for check in checks}
     unregistered = tuple(
-        Diagnosis(code=code, group=Group.CLUSTER, title=code, why="haop status reports it.", findings=findings)
+        Diagnosis(code=code, group=Group.CLUSTER, findings=findings)
         for code, findings in facts.finding_codes.items()
         if code not in known
     )

@@ -1,18 +1,19 @@
-"""Which findings are alerts: one table, for haop's notifier and for the rule file of Prometheus.
+"""The alerts, for haop's notifier and for the rule file of Prometheus.
 
-An alert has no threshold of its own. It selects findings of `haop status`, and says how long they must last.
+An alert has no threshold of its own. The catalogue says which findings raise it, this table how long they must last.
 """
 
 import json
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 
+from haop import catalogue
 from haop.model.finding import Finding, Severity
 
 _MINUTE = 60
-# An operator has chosen these, or they are planned work.
-_ACCEPTED = "backup-disk|checksums-off|versions-differ|images-differ"
 _HEADER = """\
 # Alerts on a haop cluster, for rule_files of Prometheus. They use only haop's metrics, scraped by a job "haop":
 #
@@ -57,31 +58,43 @@ class Alert:
     severity: str  # critical, warning or info
     seconds: int  # how long the finding must last
     summary: str
-    selectors: tuple[Selector, ...] = ()
     needs_all_nodes: bool = False  # its finding may be about a node that it does not name
     follows_primary: bool = False  # its finding names the primary, and is the same problem after a switchover
     expression: str | None = None  # of a rule that Prometheus cannot make from findings
 
+    @property
+    def selectors(self) -> tuple[Selector, ...]:
+        """The findings that raise it. `OTHER` has none: it takes what no other alert selects."""
+        return () if self is OTHER else _selectors(self.name)
 
-def _codes(code: str, severity: str = ".*") -> tuple[Selector, ...]:
-    return (Selector(code, severity=severity),)
+
+@cache
+def _selectors(name: str) -> tuple[Selector, ...]:
+    codes: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for entry in catalogue.of_status().values():
+        for rule in entry.alerts:
+            if rule.name == name:
+                codes[rule.node, rule.severity].append(entry.code)
+    return tuple(Selector("|".join(each), *labels) for labels, each in codes.items())
 
 
-NO_PRIMARY = Alert("HaopNoPrimary", "critical", 15, "No node accepts writes", _codes("no-primary"))
-COMMITS_LOST = Alert("HaopCommitsLost", "critical", 0, "Acknowledged commits may be lost", _codes("commits-lost"))
+@cache
+def _accepted() -> str:
+    """The warnings without an alert, as a regular expression: an operator has chosen them, or they are planned work."""
+    entries = catalogue.of_status().values()
+    return "|".join(each.code for each in entries if not each.alerts and [*each.severities] != [Severity.INFO])
+
+
+NO_PRIMARY = Alert("HaopNoPrimary", "critical", 15, "No node accepts writes")
+COMMITS_LOST = Alert("HaopCommitsLost", "critical", 0, "Acknowledged commits may be lost")
 NOT_STREAMING = Alert(
-    "HaopStandbyNotStreaming",
-    "warning",
-    _MINUTE,
-    "{{ $labels.node }} does not receive what the primary writes",
-    _codes("not-streaming|unreachable|fenced|timeline-diverged|wal-removed|slot-lost"),
+    "HaopStandbyNotStreaming", "warning", _MINUTE, "{{ $labels.node }} does not receive what the primary writes"
 )
 GUARD_ABSENT = Alert(
     "HaopGuardAbsent",
     "critical",
     15,
     "No metrics: the guard does not answer",
-    _codes("guard-absent"),
     expression='up{job="haop"} == 0 or absent(up{job="haop"})',
 )
 FAILOVER = Alert(
@@ -92,132 +105,51 @@ FAILOVER = Alert(
     expression="time() - haop_last_failover_timestamp_seconds < 600",
 )
 TEST = Alert("HaopAlertTest", "info", 0, "A test of the alerts; nothing is wrong", expression="haop_alert_test == 1")
-OTHER = Alert("HaopFinding", "warning", _MINUTE, "haop status reports {{ $labels.code }} {{ $labels.node }}")
+OTHER = Alert("HaopFinding", "warning", _MINUTE, "There is a finding: {{ $labels.code }} {{ $labels.node }}")
 ALERTS = (
     NO_PRIMARY,
-    Alert("HaopTwoPrimaries", "critical", 0, "More than one node accepts writes", _codes("two-primaries")),
+    Alert("HaopTwoPrimaries", "critical", 0, "More than one node accepts writes"),
     COMMITS_LOST,
     GUARD_ABSENT,
-    Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour", _codes("guard-paused")),
+    Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour"),
     FAILOVER,
-    Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer", _codes("host-silent")),
-    Alert(
-        "HaopSourceLost",
-        "critical",
-        15,
-        "The machine that takes the writes does not answer, or has no primary",
-        _codes("source-silent|source-no-primary"),
-    ),
-    Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over", _codes("superseded")),
-    Alert(
-        "HaopFollowerBehind",
-        "warning",
-        2 * _MINUTE,
-        "The second machine does not have the latest commits",
-        _codes("follower-silent|follower-broken|follower-lagging"),
-    ),
+    Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer"),
+    Alert("HaopSourceLost", "critical", 15, "The machine that takes the writes does not answer, or has no primary"),
+    Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over"),
+    Alert("HaopFollowerBehind", "warning", 2 * _MINUTE, "The second machine does not have the latest commits"),
     NOT_STREAMING,
-    Alert("HaopReplicationLag", "warning", 2 * _MINUTE, "{{ $labels.node }} lags behind", _codes("lagging")),
+    Alert("HaopReplicationLag", "warning", 2 * _MINUTE, "{{ $labels.node }} lags behind"),
+    Alert("HaopSyncDegraded", "critical", 30, "No standby confirms the commits", follows_primary=True),
+    Alert("HaopSlotInactive", "warning", 15 * _MINUTE, "A replication slot is inactive"),
+    Alert("HaopSlotRetention", "warning", 5 * _MINUTE, "A replication slot retains much WAL"),
+    Alert("HaopDiskSoonFull", "warning", 5 * _MINUTE, "A disk will be full within a day", needs_all_nodes=True),
+    Alert("HaopDiskFull", "critical", 30, "A disk is full, or nearly", needs_all_nodes=True),
+    Alert("HaopArchiveFailing", "warning", 5 * _MINUTE, "archive_command fails"),
+    Alert("HaopCertificateExpiry", "warning", 0, "A certificate expires soon", needs_all_nodes=True),
+    Alert("HaopCertificateEnds", "critical", 0, "A certificate has expired, or does within days", needs_all_nodes=True),
+    Alert("HaopEndpointDown", "critical", 90, "The application cannot write through the endpoint"),
+    Alert("HaopEndpointRestarted", "warning", 0, "The endpoint died, and was restarted"),
     Alert(
-        "HaopSyncDegraded",
-        "critical",
-        30,
-        "No standby confirms the commits",
-        _codes("sync-unsatisfied"),
-        follows_primary=True,
+        "HaopWritesToStandby", "critical", _MINUTE, "An application keeps writing to a standby", needs_all_nodes=True
     ),
-    Alert("HaopSlotInactive", "warning", 15 * _MINUTE, "A replication slot is inactive", _codes("slot-inactive")),
-    Alert("HaopSlotRetention", "warning", 5 * _MINUTE, "A replication slot retains much WAL", _codes("slot-growing")),
-    Alert(
-        "HaopDiskSoonFull",
-        "warning",
-        5 * _MINUTE,
-        "A disk will be full within a day",
-        _codes("disk-filling"),
-        needs_all_nodes=True,
-    ),
-    Alert(
-        "HaopDiskFull",
-        "critical",
-        30,
-        "A disk is full, or nearly",
-        _codes("disk-full|disk-short|disk-unwritable"),
-        needs_all_nodes=True,
-    ),
-    Alert("HaopArchiveFailing", "warning", 5 * _MINUTE, "archive_command fails", _codes("archiving")),
-    Alert(
-        "HaopCertificateExpiry",
-        "warning",
-        0,
-        "A certificate expires soon",
-        _codes("certificate-ends", "info|warning"),
-        needs_all_nodes=True,
-    ),
-    Alert(
-        "HaopCertificateEnds",
-        "critical",
-        0,
-        "A certificate has expired, or does within days",
-        _codes("certificate-ends", "error"),
-        needs_all_nodes=True,
-    ),
-    Alert(
-        "HaopEndpointDown",
-        "critical",
-        90,
-        "The application cannot write through the endpoint",
-        (Selector("endpoint-refused"), Selector("addon-down", node="endpoint|proxy-.*")),
-    ),
-    Alert("HaopEndpointRestarted", "warning", 0, "The endpoint died, and was restarted", _codes("endpoint-restarted")),
-    Alert(
-        "HaopWritesToStandby",
-        "critical",
-        _MINUTE,
-        "An application keeps writing to a standby",
-        _codes("writes-to-standby"),
-        needs_all_nodes=True,
-    ),
-    Alert(
-        "HaopPoolerRefused",
-        "critical",
-        90,
-        "The application cannot write through the pooler",
-        (Selector("pooler-refused"), Selector("addon-down", node="pooler.*")),
-    ),
-    Alert(
-        "HaopConnections",
-        "warning",
-        5 * _MINUTE,
-        "Most connections are in use",
-        _codes("connections-high"),
-        needs_all_nodes=True,
-    ),
+    Alert("HaopPoolerRefused", "critical", 90, "The application cannot write through the pooler"),
+    Alert("HaopConnections", "warning", 5 * _MINUTE, "Most connections are in use", needs_all_nodes=True),
     Alert(
         "HaopConnectionsFull",
         "critical",
         _MINUTE,
         "A server refuses new connections, or soon will",
-        _codes("connections-short|connections-full"),
         needs_all_nodes=True,
     ),
-    Alert("HaopLongTransaction", "warning", 5 * _MINUTE, "A transaction blocks vacuum", _codes("long-transaction")),
-    Alert(
-        "HaopTransactionIdAge",
-        "warning",
-        0,
-        "Transaction ID wraparound is near",
-        _codes("transaction-id-age"),
-        follows_primary=True,
-    ),
-    Alert("HaopDeadlocks", "warning", 0, "Many deadlocks within an hour", _codes("deadlocks")),
-    Alert(
-        "HaopCheckpointsForced", "warning", 15 * _MINUTE, "Most checkpoints are forced", _codes("checkpoints-forced")
-    ),
-    Alert("HaopBackupTooOld", "warning", 0, "The newest backup is too old", _codes("backup-old")),
-    Alert("HaopArchiveBehind", "critical", 2 * _MINUTE, "No WAL arrives in the archive", _codes("backup-behind")),
+    Alert("HaopLongTransaction", "warning", 5 * _MINUTE, "A transaction blocks vacuum"),
+    Alert("HaopTransactionIdAge", "warning", 0, "Transaction ID wraparound is near", follows_primary=True),
+    Alert("HaopDeadlocks", "warning", 0, "Many deadlocks within an hour"),
+    Alert("HaopCheckpointsForced", "warning", 15 * _MINUTE, "Most checkpoints are forced"),
+    Alert("HaopBackupTooOld", "warning", 0, "The newest backup is too old"),
+    Alert("HaopArchiveBehind", "critical", 2 * _MINUTE, "No WAL arrives in the archive"),
     OTHER,
     TEST,
-    Alert("HaopDrillOverdue", "info", 0, "A drill is overdue", _codes("drill-overdue")),
+    Alert("HaopDrillOverdue", "info", 0, "A drill is overdue"),
 )
 BY_NAME = {alert.name: alert for alert in ALERTS}
 
@@ -227,7 +159,7 @@ def alert_of(finding: Finding) -> Alert | None:
     for alert in ALERTS:
         if any(selector.matches(finding) for selector in alert.selectors):
             return alert
-    return None if finding.severity is Severity.INFO or re.fullmatch(_ACCEPTED, finding.code) else OTHER
+    return None if finding.severity is Severity.INFO or re.fullmatch(_accepted(), finding.code) else OTHER
 
 
 def rules() -> str:
@@ -251,7 +183,7 @@ def _expression(alert: Alert) -> Iterator[str]:
     labels = "job, instance, node, code" if alert is OTHER else "job, instance, node"
     if alert is OTHER:
         selectors = [selector for other in ALERTS for selector in other.selectors]
-        codes = dict.fromkeys([_ACCEPTED, *(each.code for each in selectors if each.node == ".*")])
+        codes = dict.fromkeys([_accepted(), *(each.code for each in selectors if each.node == ".*")])
         selected = f'haop_finding{{severity!="info", code!~"{"|".join(codes)}"}}'
         selected += "".join(f" unless {each.promql}" for each in selectors if each.node != ".*")
     else:
@@ -268,5 +200,6 @@ def _description(alert: Alert) -> str:
         return "Run haop events for the cause, and haop status to see whether the old primary streams again."
     if alert is GUARD_ABSENT:
         return "Run haop up. On one machine there is no automatic failover until then; .haop/guard/log has the reason."
-    code = alert.selectors[0].code.partition("|")[0] if alert.selectors else "{{ $labels.code }}"
-    return f"Run haop status: it prints the problem, and the command that repairs it. Background: haop explain {code}"
+    if alert is OTHER:
+        return "Run haop doctor: it prints the problem and its remedy. Background: haop explain {{ $labels.code }}"
+    return f"Run haop status: it prints the problem and its remedy. Background: haop explain {alert.name}"

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Literal, NamedTuple
 
+from haop import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.text import elapsed, one_line, shortened
 from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, TEST, Alert, alert_of
@@ -17,9 +18,6 @@ FAILED_FAILOVER = "guard failover", "failed"
 FIRING, RESOLVED = "firing", "resolved"
 _NOTHING = "nothing to do"
 _TITLE, _LINE = 120, 400  # characters; some services refuse a long message
-# Findings with which the application's writes fail although there is a primary.
-_WRITES_FAIL = {"application-refused", "application-read-only", "endpoint-refused", "pooler-refused"}
-DISK_FAILS = {"disk-full", "disk-unwritable"}  # that of the primary names no node
 
 Kind = Literal["failure", "warning", "success", "info"]  # the values of Apprise's NotifyType
 
@@ -40,6 +38,13 @@ class _Text(NamedTuple):
     remedy: str
     alert: str | None = None
     may_lose: bool = False
+
+
+class _Writes(NamedTuple):
+    """Whether the application can write."""
+
+    text: str
+    remedy: str | None = None  # None: it can
 
 
 _PROMOTED = "{node} is the primary now"
@@ -89,17 +94,18 @@ def of_event(cluster: str, event: Event, seen: Observation) -> Message:
     text = _EVENTS[event.action, event.outcome]
     title = text.title.format(node=event.node or "a standby")
     unknown = "unknown; commits that only the old primary had are not on the new one"
+    writes = _writes(seen)
     lines = {
         "What": title,
         "Why": event.detail,
-        "Writes": writes(seen),
+        "Writes": writes.text,
         "Lost": event.loss or _loss(seen, unknown if text.may_lose else None),
-        "Do": text.remedy,
+        "Do": writes.remedy if writes.remedy and text.remedy.startswith(_NOTHING) else text.remedy,
     }
     return Message(
         id=event_id(event),
         alert=text.alert or event.action,
-        kind=text.kind,
+        kind="warning" if writes.remedy and text.kind == "success" else text.kind,
         title=f"{cluster}: {title}",
         body=_body(cluster, seen, event.node, event.at, lines),
     )
@@ -110,9 +116,9 @@ def firing(cluster: str, alert: Alert, finding: Finding, seen: Observation, sinc
     lines = {
         "What": finding.message,
         "Why": _cause(seen, since) if alert is NO_PRIMARY else None,
-        "Writes": writes(seen),
+        "Writes": _writes(seen).text,
         "Lost": _loss(seen),
-        "Do": f"{_NOTHING}: this is a drill" if drill else finding.hint or _NOTHING,
+        "Do": "wait: this is a drill, which repairs its own fault" if drill else _remedy(finding),
         "More": f"haop explain {finding.code}",
     }
     is_failure = alert.severity == "critical" or (finding.severity is Severity.ERROR and alert is not NOT_STREAMING)
@@ -130,29 +136,30 @@ def resolved(
 ) -> Message:
     """The message of an observed recovery; `span` is the begin and the end of the problem."""
     is_loss = alert is COMMITS_LOST  # its finding ends by `haop acknowledge`, which brings nothing back
-    end = "closed by an operator" if is_loss else "solved"
+    writes = _writes(seen)
+    end = "closed by an operator" if is_loss else "ended" if writes.remedy else "solved"
     lost = "those commits: haop has not brought them back" if is_loss else _loss(seen)
     if PROMOTED_ALONE in finding.message:  # it also ends when the other machine returns, and counts them
         end, lost = "closed", _loss(seen, "nothing, if the other machine has returned; else its last commits")
     lines = {
         "What": f"{end} after {elapsed(*span)}: {finding.message}",
-        "Writes": writes(seen),
+        "Writes": writes.text,
         "Lost": lost,
-        "Do": _NOTHING,
+        "Do": writes.remedy or _NOTHING,
     }
+    caveat = "writes are not restored; " if writes.remedy else ""
     return Message(
         id=f"{span[1].isoformat()} {RESOLVED} {finding.code} {finding.node}",
         alert=alert.name,
         status=RESOLVED,
-        kind="info" if is_loss else "success",
-        title=_title(cluster, f"{end}: {finding.message}", drill=drill),
+        kind="warning" if writes.remedy else "info" if is_loss else "success",
+        title=_title(cluster, f"{caveat}{end}: {finding.message}", drill=drill),
         body=_body(cluster, seen, finding.node, span[1], lines),
     )
 
 
-def writes(seen: Observation) -> str:
-    """Whether the application can write."""
-    codes = {finding.code for finding in seen.findings}
+def _writes(seen: Observation) -> _Writes:
+    by_code = {finding.code: finding for finding in seen.findings}
     verdicts = {
         "two-primaries": "go to more than one node: stop the application",
         "superseded": "go to the other machine; here they fail",
@@ -160,16 +167,40 @@ def writes(seen: Observation) -> str:
         "source-silent": f"unknown: {seen.source} does not answer",
         "no-primary": "fail: there is no primary",
     }
-    if verdict := next((text for code, text in verdicts.items() if code in codes), None):
-        return verdict
-    if not seen.primary:
-        return f"go to {seen.source}" if seen.source else "unknown: haop cannot query the primary"
-    for finding in seen.findings:
-        if finding.code in _WRITES_FAIL or (finding.code in DISK_FAILS and finding.node is None):
-            return f"fail: {finding.message}"
-        if finding.code == "addon-down" and (alert := alert_of(finding)) and alert.severity == "critical":
-            return f"fail through {finding.node}; {seen.primary} is the primary"
-    return f"{'wait for a synchronous standby' if seen.commits_wait else 'work'}; {seen.primary} is the primary"
+    if code := next((code for code in verdicts if code in by_code), None):
+        return _Writes(verdicts[code], _remedy(by_code[code]))
+    if seen.primary:
+        return _writes_to_primary(seen)
+    if seen.source:
+        return _Writes(f"go to {seen.source}")
+    return _Writes("unknown: haop cannot query the primary", "haop status")
+
+
+def _writes_to_primary(seen: Observation) -> _Writes:
+    if finding := next((each for each in seen.findings if _stops_writes(each, seen)), None):
+        if finding.code == "addon-down":
+            return _Writes(f"fail through {finding.node}; {seen.primary} is the primary", _remedy(finding))
+        return _Writes(f"fail: {finding.message}", _remedy(finding))
+    if seen.commits_wait:
+        hint = "bring a standby back: haop up; if commits still wait: haop status"
+        return _Writes(f"wait for a synchronous standby; {seen.primary} is the primary", hint)
+    if finding := next((each for each in seen.unverified if _stops_writes(each, seen)), None):
+        return _Writes(
+            f"unknown: {seen.primary} is the primary, but at the last check {finding.message}", "haop status"
+        )
+    return _Writes(f"work; {seen.primary} is the primary")
+
+
+def _stops_writes(finding: Finding, seen: Observation) -> bool:
+    """Whether the application's writes fail although there is a primary."""
+    if finding.code == "addon-down":  # of the endpoint or the pooler
+        return (alert := alert_of(finding)) is not None and alert.severity == "critical"
+    when = entry.stops_writes if (entry := catalogue.find(finding.code)) else None
+    return when == "always" or (when == "on-primary" and finding.node in {None, seen.primary})
+
+
+def _remedy(finding: Finding) -> str:
+    return finding.hint or f"haop status; for the remedy: haop explain {finding.code}"
 
 
 def _loss(seen: Observation, otherwise: str | None = None) -> str:

@@ -22,10 +22,12 @@ class Observation:
     source: str | None = None  # of a follower: the machine that takes the writes
     commits_wait: bool = False  # for a synchronous standby that is not connected
     complete: bool = False  # every check ran against the present primary, so a missing finding means a recovery
+    unverified: tuple[Finding, ...] = ()  # the tracker adds these: earlier findings whose check has not run again
 
     def to_json(self) -> str:
         events = [{**asdict(replace(event, phases=None)), "at": event.at.isoformat()} for event in self.events]
-        return json.dumps({**asdict(replace(self, events=())), "events": events})
+        values = {**asdict(replace(self, events=())), "events": events}
+        return json.dumps({key: value for key, value in values.items() if key != "unverified"})
 
     @classmethod
     def from_json(cls, text: str | bytes) -> Self:

@@ -16,7 +16,7 @@ import psycopg
 
 from haop.backup import commands as backup
 from haop.backup.repository import Health
-from haop.cluster import Cluster, certificate_expiry
+from haop.cluster import Cluster, certificate_expiry, hazards
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
@@ -29,7 +29,7 @@ from haop.monitoring.observation import Observation
 from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
-from haop.postgres import observe, stats
+from haop.postgres import examine, observe, stats
 from haop.postgres.connection import BoundedConnection, Login, Unanswered, opened, statement_failure
 from haop.postgres.stats import ServerStats
 from haop.project import Event, guard_hold, relation
@@ -86,6 +86,7 @@ class SlowMetrics:
     """Expensive metrics, refreshed once a minute; None or empty if unavailable."""
 
     assessment: Assessment  # all findings of `haop status`
+    hazards: tuple[Finding, ...]  # the errors that `haop doctor` finds in the servers
     topology: Topology  # when the refresh began
     backups: Health | None
     disks: Mapping[str, DiskFacts]  # per node; the last known values for a node that is down
@@ -110,7 +111,12 @@ class Snapshot:
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """Those of `haop status`. The ones that are not about replication are at most a minute old."""
+        """Those of `haop status`, and the hazards."""
+        return (*self._status_findings, *(slow.hazards if (slow := self._current_slow) else ()))
+
+    @property
+    def _status_findings(self) -> tuple[Finding, ...]:
+        """The ones that are not about replication are at most a minute old."""
         findings = assess(self.spec, self.status)
         if self.is_overdue:
             return (*findings, not_examined("everything but the replication", "haop status fails or hangs"))
@@ -124,7 +130,7 @@ class Snapshot:
 
     @property
     def assessment(self) -> Assessment:
-        findings = tuple(sorted(self.findings, key=lambda finding: list(Severity).index(finding.severity)))
+        findings = tuple(sorted(self._status_findings, key=lambda finding: list(Severity).index(finding.severity)))
         sidecars = self.slow.assessment.sidecars if self.slow else {}
         found = health(self.status, findings, follows=self.spec.follows)
         return Assessment(self.status, findings, found, sidecars, self.contact)
@@ -295,18 +301,34 @@ class Sampler:
                 backups = backup.health(self._cluster)
             nodes = [node.name for node in found.status.reachable]
             before = self._slow.disks if self._slow else {}
-            disks = {name: self._cluster.runtime.disk(name) for name in nodes}
+            measured = {name: self._cluster.runtime.disk(name) for name in nodes}
+            disks = {**before, **{name: disk for name, disk in measured.items() if isinstance(disk, DiskFacts)}}
             expiries = certificate_expiry.examine(self._cluster)
             self._slow = SlowMetrics(
                 assessment=found,
+                hazards=self._hazards(found.status, disks),
                 topology=_topology(found.status) if topology is None else topology,
                 backups=backups,
                 pools=pooler.pools(self._cluster),
                 drill=_drill(self._cluster),
-                disks={**before, **{name: disk for name, disk in disks.items() if isinstance(disk, DiskFacts)}},
+                disks=disks,
                 certificates={name: expiry for name, expiry in expiries.items() if isinstance(expiry, datetime)},
             )
             self._refreshed_at, self._awaited_since = time.monotonic(), None
+
+    def _hazards(self, observed: ClusterStatus, disks: Mapping[str, DiskFacts]) -> tuple[Finding, ...]:
+        """A server that cannot be examined keeps its last findings, which would otherwise count as solved."""
+        spec, login = self._cluster.project.spec, self._cluster.accounts.admin
+        servers = {}
+        for node in observed.reachable:
+            with suppress(HaopError, psycopg.Error):
+                servers[node.name] = examine.server(node.endpoint, login, spec.database)
+        found = (
+            *hazards.of_servers(spec, servers, observed.primary.name if observed.primary else None),
+            *(each for name in servers.keys() & disks for each in hazards.of_data_directory(name, disks[name])),
+            *(each for each in (self._slow.hazards if self._slow else ()) if each.node not in servers),
+        )
+        return tuple(each for each in found if each.severity is Severity.ERROR)
 
 
 def _drill(cluster: Cluster) -> Mapping[str, float]:

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Any
 
+from haop import catalogue
 from haop.model.finding import Finding, Severity
 from haop.monitoring import messages
 from haop.monitoring.alerts import (
@@ -29,8 +30,6 @@ _DRILL_LASTS = timedelta(minutes=5)  # a killed drill records no end
 _RECOVERY_SECONDS = 10.0  # a problem that returns within this time has not ended
 _FORGOTTEN_SECONDS = 120.0  # a problem that was not sent yet, and is hidden for this long, begins anew
 _RETRY = timedelta(minutes=5)  # the guard repeats a failed failover within this time
-# A node or service with one of these findings cannot be examined, so its other findings vanish without a recovery.
-_HIDING = {"unreachable", "fenced", "connections-full", "refuses-haop", "addon-down", "backup-unknown", "guard-stalled"}
 _REPORTED_BY = {"offsite": "backup"}
 
 
@@ -58,7 +57,7 @@ class Tracker:
 
     def observed(self, seen: Observation, now: datetime, clock: float) -> list[Message]:
         """The messages that are due; `clock` is monotonic."""
-        self._last = seen
+        self._last = seen = replace(seen, unverified=self._unverified(seen))
         if GUARD_ABSENT.name in self._drilled(now)[:1]:
             return [*self._new_events(seen, now), *self.unobserved("a drill", now, clock)]
         return [*self._new_events(seen, now), *self._changes(seen, now, clock)]
@@ -73,6 +72,12 @@ class Tracker:
         )
         seen = Observation(machine=self._last.machine, hosts=self._last.hosts, findings=(finding,))
         return [*self._changes(seen, now, clock)]
+
+    def _unverified(self, seen: Observation) -> tuple[Finding, ...]:
+        """The earlier findings that this observation neither has nor rules out."""
+        current = _raised(seen)
+        hidden = (it for key, it in self._problems.items() if key not in current and not _is_observable(it, seen))
+        return tuple(problem.finding for problem in hidden if not seen.complete)
 
     def _new_events(self, seen: Observation, now: datetime) -> Iterator[Message]:
         """By identity, not by a cursor: events can share a millisecond, or be recorded late."""
@@ -163,7 +168,8 @@ def _raised(seen: Observation) -> dict[tuple[str, str, str | None], tuple[Alert,
 
 def _urgency(finding: Finding) -> tuple[int, bool]:
     """A problem is sent again if this grows, as when a disk that was short refuses writes."""
-    return -list(Severity).index(finding.severity), finding.code in messages.DISK_FAILS
+    entry = catalogue.find(finding.code)
+    return -list(Severity).index(finding.severity), bool(entry and entry.stops_writes)
 
 
 def _is_retry(before: Event, event: Event) -> bool:
@@ -191,7 +197,9 @@ def _is_observable(problem: _Problem, seen: Observation) -> bool:
         return False
     if any(_is_worse(finding, problem.finding) for finding in seen.findings):
         return False
-    hidden = {finding.node for finding in seen.findings if finding.code in _HIDING}
+    hidden = {
+        finding.node for finding in seen.findings if (entry := catalogue.find(finding.code)) and entry.hides_others
+    }
     node = _REPORTED_BY.get(problem.finding.node or "", problem.finding.node)
     is_hidden = (node is not None and node in hidden) or (problem.alert.needs_all_nodes and bool(hidden))
     return seen.complete and not is_hidden
@@ -199,11 +207,9 @@ def _is_observable(problem: _Problem, seen: Observation) -> bool:
 
 def _is_worse(finding: Finding, before: Finding) -> bool:
     """Whether a warning has turned into the finding of a more urgent alert."""
-    successors = {
-        "certificate-ends": {"certificate-ends"} if before.severity is not Severity.ERROR else set(),
-        "disk-filling": {"disk-short", *messages.DISK_FAILS},  # a full disk has no rate
-        "lagging": {"not-streaming", "wal-removed", "timeline-diverged"},
-        "slot-inactive": {"slot-lost"},
-        "slot-growing": {"slot-lost"},
-    }
-    return finding.code in successors.get(before.code, ()) and before.node in {None, finding.node}
+    if before.node not in {None, finding.node}:
+        return False
+    if finding.code == before.code:  # its severity chooses the alert, as that of a certificate does
+        return _urgency(finding) > _urgency(before) and alert_of(finding) is not alert_of(before)
+    entry = catalogue.find(before.code)
+    return entry is not None and finding.code in entry.worsens_to

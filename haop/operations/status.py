@@ -8,7 +8,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeAlias
 
-from haop.cluster import Cluster, access, capacity, disks, limits
+from haop import catalogue
+from haop.cluster import Cluster, access, capacity, disks
 from haop.cluster.feature import features
 from haop.engines.nodes import observe_servers
 from haop.errors import HaopError
@@ -22,8 +23,6 @@ from haop.project.record_file import Damaged
 from haop.project.relation import Contact
 
 _LOG = logging.getLogger(__name__)
-# Replication problems of the whole cluster. Those of a single node have the node's name.
-_CLUSTER_PROBLEMS = {"no-primary", "two-primaries", "foreign-node", "interrupted"}
 
 _Parts: TypeAlias = Mapping[str, Callable[[], Iterable[Finding]]]
 
@@ -69,9 +68,13 @@ def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None
     Only replication problems block it, not others such as missing checksums or an application that is down.
     """
     nodes = {node.name for node in cluster.project.spec.nodes}
-    problems = (f for f in assessment.findings if f.severity is Severity.ERROR or f.severity is Severity.WARNING)
-    problems = (f for f in problems if f.code not in limits.DANGER_CODES)
-    return next((f for f in problems if f.node in nodes or f.code in _CLUSTER_PROBLEMS), None)
+    for finding in assessment.findings:
+        if finding.severity is not Severity.INFO:
+            entry = catalogue.find(finding.code)
+            blocks = entry.blocks_switchover if entry else None
+            if blocks or (blocks is None and finding.node in nodes):
+                return finding
+    return None
 
 
 def _observe(cluster: Cluster, *, whole: bool) -> Assessment:

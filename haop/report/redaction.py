@@ -110,4 +110,5 @@ def _vocabulary() -> frozenset[str]:
     here = Path(__file__).parent
     scripts = (path for path in shipped("templates").rglob("*.sh*") if path.is_file())
     files = [here / "words.txt", *here.parent.rglob("*.py"), *scripts]
+    files += [here.parent / "catalogue" / f"{name}.toml" for name in ("status", "doctor")]
     return frozenset(word for path in files for word in re.findall("[a-z]+", path.read_text(encoding="utf-8").lower()))

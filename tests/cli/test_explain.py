@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from haop import manual
+from haop.catalogue import explanations
 from haop.cli.app import app
 
 pytestmark = pytest.mark.quick
@@ -58,9 +58,9 @@ def test_every_code_of_the_manual_is_listed() -> None:
 
 
 def test_no_markup_is_left_and_every_reference_works() -> None:
-    text = "\n".join(entry.text(10_000) for entry in manual.explanations())
+    text = "\n".join(entry.text(10_000) for entry in explanations.explanations())
     assert not re.findall(r"\]\(|\*\*|```|\|---|^#", text, re.MULTILINE)
     references = set(re.findall(r"`haop explain ([a-z_-]+)`", text))
     assert "two-primaries" in references
     for code in references:
-        assert manual.explain(code)
+        assert explanations.explain(code)

@@ -1,6 +1,7 @@
 """Helpers for a cluster with monitoring that sends its alerts to a test's webhook."""
 
 import json
+import re
 import shutil
 import subprocess
 import urllib.parse
@@ -43,10 +44,17 @@ def monitored(
 def with_notify_urls(cluster: Cluster, *urls: str) -> Cluster:
     """Write NOTIFY_URLS and HEARTBEAT_URL to .env and reload the cluster; the next `up` applies them."""
     env = cluster.project.root / ".env"
+    switch_fsync_on(cluster)
     kept = [line for line in env.read_text().splitlines() if not line.startswith(("NOTIFY_URLS", "HEARTBEAT_URL"))]
     beats = f"HEARTBEAT_URL={urls[0].replace('json', 'http', 1)}"
     env.write_text("\n".join([*kept, f'NOTIFY_URLS="{" ".join(urls)}"', beats, ""]))
     return Cluster.of(load(cluster.project.root))
+
+
+def switch_fsync_on(cluster: Cluster) -> None:
+    """Tests on processes run without fsync, which raises an alert."""
+    config = cluster.project.root / "haop.toml"
+    config.write_text(re.sub(r"(?m)^fsync = .*\n", "", config.read_text()))
 
 
 def change_notify_urls(cluster: Cluster, *urls: str) -> None:

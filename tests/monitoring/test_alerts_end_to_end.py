@@ -192,6 +192,13 @@ def locked_out(site):
     site.sql("ALTER ROLE shop LOGIN")
 
 
+@contextmanager
+def fsync_off(site):
+    site.sql("ALTER SYSTEM SET fsync = off", "SELECT pg_reload_conf()")
+    yield
+    site.sql("ALTER SYSTEM RESET fsync", "SELECT pg_reload_conf()")
+
+
 def writes_to_standby(site):
     standby, login = support.standby_of(site.cluster), site.cluster.accounts.application
 
@@ -279,7 +286,7 @@ class Row:
     without: tuple[str, ...] = ()  # runtimes that cannot have it
 
 
-END = "(solved|closed by an operator): "
+END = "(solved|writes are not restored; ended|closed by an operator): "
 ONE_MACHINE = ("hosts",)
 TABLE = [
     Row("test", notify_test, {"HaopAlertTest": "a test"}),
@@ -308,6 +315,7 @@ TABLE = [
     Row("deadlocks", drill("deadlocks"), {"HaopDeadlocks": r"\d+ deadlocks on db\d"}),
     Row("checkpoints", checkpoints, {"HaopCheckpointsForced": r"\d+ checkpoints on db\d came early"}),
     Row("locked out", locked_out, {"HaopFinding": "shop cannot connect to shop"}, "fail: "),
+    Row("hazard", fsync_off, {"HaopFinding": r"fsync is off on db\d"}),
     Row("standby", writes_to_standby, {"HaopWritesToStandby": "an application .*keeps writing to the standby"}),
     Row(
         "pooler",
@@ -347,14 +355,12 @@ TABLE = [
 def test_table_has_every_alert():
     # These need several machines: tests/hosts/test_no_single_host.py, tests/journeys/test_second_machine.py
     elsewhere = ["HaopHostSilent", "HaopFollowerBehind", "HaopSourceLost", "HaopSuperseded"]
-    assert sorted([*elsewhere, *(name for row in TABLE for name in row.titles)]) == sorted(
-        alert.name for alert in ALERTS
-    )
+    assert {*elsewhere, *(name for row in TABLE for name in row.titles)} == {alert.name for alert in ALERTS}
 
 
 @pytest.mark.matrix_only
-@pytest.mark.differs("compose", cases="no primary|dead guard|limits|failover")  # Prometheus
-@pytest.mark.differs("hosts", cases="paused")  # no guard gathers the facts
+@pytest.mark.differs("compose", cases="no primary|dead guard|limits|failover|hazard")  # Prometheus
+@pytest.mark.differs("hosts", cases="paused|hazard")  # no guard gathers the facts
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: row.name)
 @pytest.mark.parametrize("runtime", [*RUNTIMES, "hosts"], ids="notify-{}".format, indirect=True, scope="session")
 def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):

@@ -13,7 +13,7 @@ from tests import support
 from tests.conftest import Haop
 from tests.guard.conftest import await_primary, await_watching
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import with_notify_urls
+from tests.monitoring.support import switch_fsync_on, with_notify_urls
 from tests.support import Quiet
 
 pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
@@ -24,6 +24,7 @@ def with_notify(cluster: Cluster, url: str) -> Cluster:
     config, env = root / "haop.toml", root / ".env"
     config.write_text(config.read_text().replace("# [notify]", "[notify]"))
     env.write_text(f"{env.read_text()}NOTIFY_URLS='{url}'\n")
+    switch_fsync_on(cluster)
     return Cluster.of(load(root))
 
 

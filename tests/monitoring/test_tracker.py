@@ -1,6 +1,7 @@
 """Which observations become messages, when, and with which text."""
 
 import json
+import re
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -66,7 +67,7 @@ class Run:
 
 @pytest.mark.parametrize("alert", [each for each in ALERTS if each.selectors], ids=lambda alert: alert.name)
 def test_alert_is_sent_once_after_its_delay_and_resolved_once(alert):
-    selector = alert.selectors[0]
+    selector = next(each for each in alert.selectors if each.node == ".*")
     severity = Severity(selector.severity.partition("|")[0].replace(".*", "info"))
     run, broken = Run(), having(finding(selector.code.partition("|")[0], severity=severity))
     assert run.alerts(broken, alert.seconds) == []
@@ -112,6 +113,45 @@ def test_outage_message_has_place_cause_writes_loss_and_remedy():
 def test_failover_message_describes_the_present_cluster(seen, line):
     (message,) = Run().messages(replace(seen, events=(event("guard failover"),)), 1)
     assert line in message.body.splitlines()
+
+
+WRITES_FAIL = [
+    OUTAGE,
+    having(finding("two-primaries")),
+    having(finding("application-refused")),
+    having(finding("application-read-only")),
+    having(finding("disk-full")),
+    having(finding("connections-full", "db1")),
+    having(finding("endpoint-refused", "endpoint")),
+    having(finding("addon-down", "pooler")),
+    having(finding("service-replaced")),
+    having(finding("writes-to-standby")),
+    having(commits_wait=True),
+    having(primary=None),
+]
+
+
+@pytest.mark.parametrize("seen", WRITES_FAIL, ids=lambda seen: "+".join(each.code for each in seen.findings))
+def test_no_message_says_solved_or_nothing_to_do_while_writes_fail(seen):
+    run = Run()
+    run.messages(None, 30)
+    events = [event(action) for action in ("guard failover", "guard repaired", "notify test")]
+    silent = replace(finding("etcd-full"), hint=None)
+    sent = run.messages(replace(seen, events=tuple(events), findings=(*seen.findings, silent)), 100)
+    assert {"HaopFailoverHappened", "guard repaired", "HaopAlertTest", "HaopFinding"} <= {each.alert for each in sent}
+    (ended,) = (each for each in sent if each.status == "resolved")
+    assert ended.title.startswith("shop: writes are not restored; ended: no metrics")
+    assert not [each for each in sent if re.search("solved|nothing to do", each.title + each.body)]
+    assert "success" not in {each.kind for each in sent}
+
+
+def test_failover_message_does_not_assume_that_the_application_works_again():
+    """Just after a failover only the replication has been checked."""
+    run = Run()
+    run.messages(having(finding("application-refused", message="shop cannot connect")), 5)
+    (message,) = run.messages(having(primary="db2", complete=False, events=(event("guard failover"),)), 1)
+    assert "Writes: unknown: db2 is the primary, but at the last check shop cannot connect" in message.body
+    assert "Do: haop status" in message.body
 
 
 def test_dead_guard_resolves_nothing_also_after_a_restart():

@@ -4,7 +4,6 @@ import re
 import tomllib
 from dataclasses import replace
 from io import StringIO
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -303,9 +302,6 @@ def planned(old=OLD, server=SERVER, service=None):
 
 def test_each_key_of_a_service_is_carried_named_or_refused():
     assert sorted(KEYS) == COMPOSE_KEYS.split()
-    manual = (Path(__file__).parents[2] / "docs/adopt-codes.md").read_text().partition("## Keys of the service")[2]
-    rows = [re.findall(r"`(\w+)`", line.split("|")[2]) for line in manual.splitlines() if line.startswith("| ")][1:]
-    assert rows == [[key for key in KEYS if KEYS[key] is fate] for fate in Fate]
     for key, fate in {**KEYS, "of_a_later_compose": Fate.NAMED}.items():
         service = {key: {"any": "value"}}
         named = [each.message for each in planned(service=service).remarks if each.code == "service-keys"]

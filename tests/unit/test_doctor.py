@@ -11,10 +11,13 @@ import psycopg
 import pytest
 from rich.console import Console
 
+from haop import catalogue
 from haop.backup.config import Archive
 from haop.cli.output import doctor
 from haop.doctor import fixes
+from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.checks.cluster import CLUSTER
+from haop.doctor.checks.hazards import HAZARDS
 from haop.doctor.checks.unreplicated import UNREPLICATED
 from haop.doctor.examination import REGISTRY, judge
 from haop.doctor.facts import Facts, GitFacts, ProjectFacts, StackFacts
@@ -22,9 +25,7 @@ from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import Durability, NodeSpec
 from haop.model.diagnosis import (
-    CheckOutcome,
     ContainerFacts,
-    Diagnosis,
     EtcdMemberFacts,
     HbaRule,
     HostFacts,
@@ -502,10 +503,23 @@ def test_every_check_has_a_case_and_an_explanation() -> None:
     codes = [check.code for check in REGISTRY]
     assert len(codes) == len(set(codes))
     assert {case[0] for case in CASES} == set(codes)
-    for check in REGISTRY:
-        assert check.why.endswith((".", "?")), check.code
-        assert "pain" not in check.why
-        assert "/work" not in check.why
+    assert set(codes) == {*catalogue.of_status(), *catalogue.of_doctor()} - {"host-silent"}, "only a notifier sees it"
+
+
+def test_the_catalogue_has_the_severity_of_each_case() -> None:
+    judged = catalogue.of_doctor().keys() - {check.code for check in UNREPLICATED}  # their cases invent a finding
+    own = [(code, severity) for code, _, severity, *_ in CASES if code in judged]
+    assert [case for case in own if case[1] not in catalogue.of_doctor()[case[0]].severities] == []
+
+
+def test_each_hazard_has_an_alert_and_no_other_finding_of_doctor() -> None:
+    """The guard runs only the rules of the hazards."""
+    assert {code for code, entry in catalogue.of_doctor().items() if entry.alerts} == {each.code for each in HAZARDS}
+
+
+def test_a_finding_of_status_is_shown_on_a_runtime_that_has_no_check_for_it() -> None:
+    examination = judge(status_finding("addon-down")(healthy_facts("local")))
+    assert [finding.code for finding in examination.findings] == ["addon-down"]
 
 
 def test_every_finding_of_status_has_its_check() -> None:

@@ -35,7 +35,7 @@ def explain(
     import shutil
     import textwrap
 
-    from haop import manual
+    from haop.catalogue import explanations as manual
     from haop.cli.output.console import print_json
     from haop.monitoring import alerts
 

@@ -11,8 +11,8 @@ from rich.text import Text
 
 from haop.cli.output.status import STYLES, findings_document
 from haop.doctor import protection
+from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.examination import Examination, FixResult
-from haop.model.diagnosis import CheckOutcome, Diagnosis
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.model.text import one_line

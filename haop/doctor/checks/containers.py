@@ -4,19 +4,17 @@ import re
 from collections.abc import Collection, Iterator
 from functools import partial
 
+from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.checks.settings import is_loopback
 from haop.doctor.facts import Facts
 from haop.endpoint.config import PrimaryEndpoint
 from haop.features import sidecars_with_data
 from haop.model.config.sections import layout
 from haop.model.config.sidecar import LINK
-from haop.model.diagnosis import Check, ContainerFacts, Group, MountFacts, Results, checking, error, info, warning
+from haop.model.diagnosis import ContainerFacts, MountFacts
 from haop.model.finding import Gap
 
 _check = partial(checking, Group.CONTAINERS)
-_RESTART_ALWAYS = "`restart: always` starts an old primary again as a second one."
-_MOUNT = "PostgreSQL 18's image moved its data: a volume at the old path stays empty."
-_INSPECT = "`docker inspect` shows environment variables to every user of Docker."
 
 _HEALTH = ("CMD", "sh", "/etc/haop/health.sh")
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
@@ -24,7 +22,7 @@ _STOP_SECONDS = 60
 _RECREATE = "recreate the container: haop down; haop up"
 
 
-@_check("fenced-restarts", "Docker restarts no fenced node", why=_RESTART_ALWAYS, runtime="compose")
+@_check("fenced-restarts", runtime="compose")
 def fenced_restarts(facts: Facts) -> Results:
     """A fenced node that Docker would start."""
     for name, container in _containers(facts):
@@ -47,12 +45,7 @@ def is_fenced_but_restartable(container: ContainerFacts) -> bool:
     )
 
 
-@_check(
-    "restart-policy",
-    "Docker starts the nodes after a reboot",
-    why="The cluster must start again after a reboot (Docker's manual, 'Start containers automatically').",
-    runtime="compose",
-)
+@_check("restart-policy", runtime="compose")
 def restart_policy(facts: Facts) -> Results:
     """A node that stays stopped after a reboot, or that starts again after `haop down`."""
     for name, container in _nodes(facts):
@@ -66,12 +59,7 @@ def restart_policy(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "health-check",
-    "the health check uses TCP and the role",
-    why="`pg_isready` on the socket succeeds while the image still initialises.",
-    runtime="compose",
-)
+@_check("health-check", runtime="compose")
 def health_check(facts: Facts) -> Results:
     """A health check that is not haop's."""
     for name, container in _nodes(facts):
@@ -82,12 +70,7 @@ def health_check(facts: Facts) -> Results:
             yield warning(f"the health check of {name} is not haop's ({command})", node=name, hint=_RECREATE)
 
 
-@_check(
-    "stop-too-hard",
-    "a stop leaves time for the shutdown checkpoint",
-    why="Docker kills after 10 s by default: crash recovery at every start.",
-    runtime="compose",
-)
+@_check("stop-too-hard", runtime="compose")
 def stop_timeout(facts: Facts) -> Results:
     """A stop that ends in SIGKILL."""
     for name, container in _nodes(facts):
@@ -102,7 +85,7 @@ def stop_timeout(facts: Facts) -> Results:
             )
 
 
-@_check("mount-wrong", "the data directory is in a named volume", why=_MOUNT, runtime="compose")
+@_check("mount-wrong", runtime="compose")
 def mount_wrong(facts: Facts) -> Results:
     """No named volume at the path where this version's image keeps its data."""
     target = layout(facts.spec.postgres).mount
@@ -119,7 +102,7 @@ def mount_wrong(facts: Facts) -> Results:
             )
 
 
-@_check("anonymous-volume", "every volume has a name", why=_MOUNT, runtime="compose")
+@_check("anonymous-volume", runtime="compose")
 def anonymous_volume(facts: Facts) -> Results:
     """Data in an anonymous volume, which the next container does not get."""
     for name, container in _containers(facts, without=facts.spec.sidecars.keys() - sidecars_with_data()):
@@ -140,12 +123,7 @@ def _is_anonymous(facts: Facts, mount: MountFacts) -> bool:
     return bool(_ANONYMOUS.fullmatch(mount.source)) and mount.source not in facts.spec.adopted.values()
 
 
-@_check(
-    "data-on-macos-folder",
-    "the data directory is in no shared folder",
-    why="Shared folders do not keep the owner and mode that PostgreSQL needs.",
-    runtime="compose",
-)
+@_check("data-on-macos-folder", runtime="compose")
 def bind_on_macos(facts: Facts) -> Results:
     """Data in a folder that macOS shares."""
     target = layout(facts.spec.postgres).mount
@@ -162,12 +140,7 @@ def bind_on_macos(facts: Facts) -> Results:
                     )
 
 
-@_check(
-    "port-open",
-    "ports are published on loopback only",
-    why="A published port bypasses the host's firewall (Docker's manual, 'Packet filtering and firewalls').",
-    runtime="compose",
-)
+@_check("port-open", runtime="compose")
 def port_open(facts: Facts) -> Results:
     """Ports that other machines can reach."""
     for name, container in _containers(facts):
@@ -187,7 +160,7 @@ def port_open(facts: Facts) -> Results:
                 )
 
 
-@_check("password-inspected", "no environment variable holds a password of .env", why=_INSPECT, runtime="compose")
+@_check("password-inspected", runtime="compose")
 def password_inspected(facts: Facts) -> Results:
     """Passwords that `docker inspect` shows, unless haop.toml asks for that."""
     allowed = {name for name, sidecar in facts.spec.sidecars.items() if sidecar.shows_passwords}
@@ -202,12 +175,7 @@ def password_inspected(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "container-outdated",
-    "containers match stack/",
-    why="A changed file has no effect on an existing container.",
-    runtime="compose",
-)
+@_check("container-outdated", runtime="compose")
 def container_outdated(facts: Facts) -> Results:
     """Containers that were created from an older configuration."""
     for name, container in _containers(facts):
@@ -221,12 +189,7 @@ def container_outdated(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "cpu-share-common",
-    "nothing shows that the nodes lack a CPU share of their own",
-    why="On a busy machine a standby that waits for the CPU is promoted seconds later.",
-    runtime="compose",
-)
+@_check("cpu-share-common", runtime="compose")
 def cpu_share_common(facts: Facts) -> Results:
     """Nodes whose `cpu_shares` count only among containers."""
     nodes = dict(_nodes(facts))
@@ -247,7 +210,7 @@ def _nodes(facts: Facts) -> Iterator[tuple[str, ContainerFacts | Gap]]:
     return ((node.name, facts.containers[node.name]) for node in facts.spec.nodes)
 
 
-CONTAINERS: tuple[Check[Facts], ...] = (
+CONTAINERS = (
     fenced_restarts,
     restart_policy,
     health_check,

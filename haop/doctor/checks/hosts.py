@@ -2,10 +2,11 @@
 
 from functools import partial
 
+from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
 from haop.model.config.hosts import PACES, VOTER, watchdog_hint
 from haop.model.config.spec import Durability
-from haop.model.diagnosis import Check, EtcdMemberFacts, Group, Results, checking, error, info, warning
+from haop.model.diagnosis import EtcdMemberFacts
 from haop.model.finding import Gap
 
 _check = partial(checking, Group.CLUSTER, runtime="hosts")
@@ -15,11 +16,7 @@ _REFUSED = "Connection refused"  # also from a host without a listener; a firewa
 _UP = "haop up sets it again"
 
 
-@_check(
-    "etcd-slow",
-    "etcd's disks are quick",
-    why="A member that answers late loses its vote for a moment, and Patroni demotes a healthy primary.",
-)
+@_check("etcd-slow")
 def etcd_slow(facts: Facts) -> Results:
     """Members whose disk is slower than etcd's own limit."""
     for name, member in facts.etcd_members.items():
@@ -33,11 +30,7 @@ def etcd_slow(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "etcd-versions-differ",
-    "all members of etcd have one version",
-    why="Members of different versions work together only while they are being upgraded (etcd's documentation).",
-)
+@_check("etcd-versions-differ")
 def etcd_versions(facts: Facts) -> Results:
     """Members of etcd with different versions."""
     yield from (member for member in facts.etcd_members.values() if isinstance(member, Gap))
@@ -47,11 +40,7 @@ def etcd_versions(facts: Facts) -> Results:
         yield warning(f"etcd has different versions: {names}", hint="complete the upgrade: haop up --yes")
 
 
-@_check(
-    "patroni-settings",
-    "Patroni's settings keep a healthy primary, and promise what haop.toml does",
-    why="A leader has to renew its key within ttl, also after two failed attempts (Patroni's documentation).",
-)
+@_check("patroni-settings")
 def patroni_settings(facts: Facts) -> Results:
     """Patroni settings in etcd that were changed to unsafe values."""
     settings = facts.patroni
@@ -69,24 +58,7 @@ def patroni_settings(facts: Facts) -> Results:
         yield error("sync_strict is on, but synchronous_mode_strict is off: commits may have one copy", hint=_UP)
 
 
-@_check(
-    "timeline-unknown",
-    "every Patroni can ask its own server for its timeline",
-    why="Without that, no standby is promoted after a clean stop of the primary, and no message says why.",
-)
-def timeline_unknown(facts: Facts) -> Results:
-    """No line in pg_hba.conf for replication through the Unix socket."""
-    yield from facts.server_gaps
-    for node, server in facts.reachable_servers.items():
-        if not any(rule.kind == "local" and "replication" in rule.databases for rule in server.rules):
-            yield error(f"pg_hba.conf on {node} has no line 'local replication'", node=node, hint=_UP)
-
-
-@_check(
-    "hosts-far",
-    "the hosts are as close together as the pace needs",
-    why="Members of etcd with a high latency elect new leaders all the time (etcd's documentation, 'Tuning').",
-)
+@_check("hosts-far")
 def host_latency(facts: Facts) -> Results:
     """Hosts whose round trips take longer than the pace in haop.toml allows for."""
     pace = facts.spec.hosts.pace
@@ -104,11 +76,7 @@ def host_latency(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "host-port-closed",
-    "the hosts reach each other's services",
-    why="A node that does not reach the others cannot follow a primary, vote, or be promoted.",
-)
+@_check("host-port-closed")
 def host_port_closed(facts: Facts) -> Results:
     """Ports of running services that another host cannot connect to, except servers that do not listen yet."""
     members = {f"{VOTER}{name}" for name, member in facts.etcd_members.items() if isinstance(member, EtcdMemberFacts)}
@@ -127,11 +95,7 @@ def host_port_closed(facts: Facts) -> Results:
                 )
 
 
-@_check(
-    "large-packets-dropped",
-    "large packets get from host to host",
-    why="Connections open, and then hang in a TLS handshake, a clone or a large result.",
-)
+@_check("large-packets-dropped")
 def large_packets_dropped(facts: Facts) -> Results:
     """Paths whose MTU is lower than the sender knows, as in a VPN whose ICMP messages are filtered."""
     for node, probe in facts.node_probes.items():
@@ -146,11 +110,7 @@ def large_packets_dropped(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "packages-differ",
-    "all nodes run the same programs",
-    why="After a failover another C library may sort text differently: indexes are silently wrong then.",
-)
+@_check("packages-differ")
 def packages_differ(facts: Facts) -> Results:
     """Nodes whose image has other packages than that of the first one."""
     yield from (probe for probe in facts.node_probes.values() if isinstance(probe, Gap))
@@ -170,11 +130,7 @@ def packages_differ(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "no-watchdog",
-    "a primary that hangs or is cut off acknowledges nothing",
-    why="Patroni cannot stop a server while it hangs itself (its documentation, 'Watchdog support').",
-)
+@_check("no-watchdog")
 def no_watchdog(facts: Facts) -> Results:
     """Asynchronous replication: a watchdog limits the time in which writes are lost, and does not prevent it."""
     if facts.spec.durability is not Durability.SYNC:
@@ -185,11 +141,7 @@ def no_watchdog(facts: Facts) -> Results:
         )
 
 
-@_check(
-    "watchdog-unusable",
-    "every node can use the watchdog that haop.toml names",
-    why="Patroni continues without a watchdog that it cannot use: if it hangs, its server stays a primary.",
-)
+@_check("watchdog-unusable")
 def watchdog_unusable(facts: Facts) -> Results:
     """Nodes without a usable device, and a primary that has not armed it."""
     if not (device := facts.spec.hosts.watchdog):
@@ -210,11 +162,10 @@ def watchdog_unusable(facts: Facts) -> Results:
             yield warning(problem[0], node=node, hint=problem[1])
 
 
-HOSTS: tuple[Check[Facts], ...] = (
+HOSTS = (
     etcd_slow,
     etcd_versions,
     patroni_settings,
-    timeline_unknown,
     host_latency,
     host_port_closed,
     large_packets_dropped,

@@ -3,9 +3,9 @@
 from functools import partial
 
 from haop.cluster import limits
-from haop.doctor.checks.cluster import symptom
+from haop.doctor.check import Group, Results, checking, error, warning
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, ContainerFacts, Group, Results, ServerFacts, checking, error, warning
+from haop.model.diagnosis import ContainerFacts, ServerFacts
 from haop.model.finding import Gap, Severity
 
 _check = partial(checking, Group.MACHINE)
@@ -14,25 +14,14 @@ SKEW_SECONDS = 1.0
 _MB = 2**20
 
 
-@_check(
-    "program-missing",
-    "Docker and Compose, or PostgreSQL, are installed and new enough",
-    why=(
-        "Compose v1 is no longer supported, and the stack needs Docker 20.10 or newer (Docker's release "
-        "notes, Compose 1.29.2 and Engine 20.10)."
-    ),
-)
+@_check("program-missing")
 def program_missing(facts: Facts) -> Results:
     """Programs that haop needs and that are missing or too old."""
     for message, hint in facts.machine.problems:
         yield error(message, hint=hint)
 
 
-@_check(
-    "disk-short",
-    "the disk has room for all the WAL that may be retained",
-    why=("A full disk stops the primary: 57 MB of data kept 40 GB of WAL."),
-)
+@_check("disk-short")
 def disk_short(facts: Facts) -> Results:
     """A disk that is almost full by the rule of `haop status`, or that WAL can fill within its limits."""
     yield from facts.server_gaps
@@ -49,7 +38,7 @@ def disk_short(facts: Facts) -> Results:
                 hint="free disk space, or lower max_slot_wal_keep_size and max_wal_size in haop.toml, then haop up",
             )
         elif short:
-            yield symptom(short)
+            yield short
 
 
 def _wal_growth(server: ServerFacts) -> int:
@@ -58,14 +47,7 @@ def _wal_growth(server: ServerFacts) -> int:
     return max(0, _bytes(server, "max_wal_size") + kept - server.wal_bytes)
 
 
-@_check(
-    "memory-short",
-    "shared_buffers fit into memory",
-    why=(
-        "The kernel kills a server that exceeds its memory, which then needs crash recovery "
-        "(PostgreSQL's manual, 'Linux Memory Overcommit')."
-    ),
-)
+@_check("memory-short")
 def memory_short(facts: Facts) -> Results:
     """shared_buffers that are too large for the machine, or for the container's limit."""
     yield from facts.server_gaps
@@ -86,7 +68,7 @@ def memory_short(facts: Facts) -> Results:
         )
 
 
-@_check("clock-skew", "clocks agree", why="Lag in seconds compares two clocks.")
+@_check("clock-skew")
 def clock_skew(facts: Facts) -> Results:
     """Servers whose clocks differ from this machine's: lag in seconds and merged logs are wrong then."""
     yield from facts.server_gaps
@@ -99,34 +81,14 @@ def clock_skew(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "data-mode",
-    "data directories have the right owner and mode",
-    why="PostgreSQL does not start on data with another owner or mode.",
-)
-def data_mode(facts: Facts) -> Results:
-    """A data directory that its server cannot use, or that others can read."""
-    for name, disk in facts.disks.items():
-        if isinstance(disk, Gap):
-            yield disk
-        elif not disk.owned or disk.mode not in {0o700, 0o750}:
-            owner = "" if disk.owned else ", and does not belong to the server's user"
-            yield error(
-                f"the data directory of {name} has mode {disk.mode:o}{owner}",
-                node=name,
-                hint="chmod 700, and chown to the user that runs the server",
-            )
-
-
 def _bytes(server: ServerFacts, setting: str) -> int:
     """A size setting; 0 for -1."""
     return max(0, int(server.settings[setting]))
 
 
-MACHINE: tuple[Check[Facts], ...] = (
+MACHINE = (
     program_missing,
     disk_short,
     memory_short,
     clock_skew,
-    data_mode,
 )

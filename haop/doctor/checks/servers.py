@@ -3,10 +3,12 @@
 from collections.abc import Iterator
 from functools import partial
 
+from haop.cluster.hazards import REWRITE_HBA
+from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.config.spec import slot_of
-from haop.model.diagnosis import Check, Group, HbaRule, Results, ServerFacts, checking, error, info, warning
+from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap
 from haop.model.server import Slot
 from haop.postgres import roles
@@ -14,59 +16,23 @@ from haop.postgres.connection import REJECTED
 from haop.project import Secrets
 
 _check = partial(checking, Group.SERVERS)
-_OPEN = "A missing replication line is often 'fixed' with '0.0.0.0/0 trust'."
-_CHANGED = "Init scripts run only on an empty volume: a later change of a password is silently ignored."
-_SLOT = "An inactive slot retains WAL until the disk is full."
 
-_HBA = "remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
 _ANYWHERE = {"0.0.0.0", "::", "all"}  # noqa: S104 - compared, not bound to
 _MB = 2**20
 
 
-@_check("hba-weak", "every client needs a SCRAM password", why=_OPEN)
-def hba_weak(facts: Facts) -> Results:
-    """Lines of pg_hba.conf that ask for no password, or for a weak method."""
-    for node, rule in _rules(facts):
-        if isinstance(rule, Gap):
-            yield rule
-        elif rule.weak and rule.method == "trust":
-            yield error(
-                f"line {rule.line} of pg_hba.conf on {node} is trust: no password is needed", node=node, hint=_HBA
-            )
-        elif rule.weak:
-            yield warning(f"line {rule.line} of pg_hba.conf on {node} is {rule.method}", node=node, hint=_HBA)
-
-
-@_check("hba-open", "only known networks may connect", why=_OPEN)
+@_check("hba-open")
 def hba_open(facts: Facts) -> Results:
     """Lines of pg_hba.conf that allow any address."""
-    for node, rule in _rules(facts):
-        if isinstance(rule, Gap):
-            yield rule
-        elif rule.address in _ANYWHERE and not facts.spec.hosts:  # over several hosts the clients are unknown
-            yield warning(f"line {rule.line} of pg_hba.conf on {node} allows any address", node=node, hint=_HBA)
-
-
-@_check("hba-broken", "pg_hba.conf is valid and has a line for replication", why=_OPEN)
-def hba_broken(facts: Facts) -> Results:
-    """Lines of pg_hba.conf that the server cannot read, or no line for replication."""
     yield from facts.server_gaps
     for node, server in facts.reachable_servers.items():
         for rule in server.rules:
-            if rule.error:
-                yield error(f"line {rule.line} of pg_hba.conf on {node}: {rule.error}", node=node, hint=_HBA)
-        if not any("replication" in rule.databases for rule in server.rules):
-            yield error(
-                f"pg_hba.conf on {node} has no line for replication: standbys cannot connect", node=node, hint=_HBA
-            )
+            if rule.address in _ANYWHERE and not facts.spec.hosts:  # over several hosts the clients are unknown
+                message = f"line {rule.line} of pg_hba.conf on {node} allows any address"
+                yield warning(message, node=node, hint=REWRITE_HBA)
 
 
-def _rules(facts: Facts) -> Iterator[tuple[str, HbaRule | Gap]]:
-    yield from (("", gap) for gap in facts.server_gaps)
-    yield from ((node, rule) for node, server in facts.reachable_servers.items() for rule in server.rules)
-
-
-@_check("role-missing", "every role exists", why=_CHANGED)
+@_check("role-missing")
 def role_missing(facts: Facts) -> Results:
     """Roles that the cluster needs and that are missing."""
     yield from _password_gaps(facts)
@@ -76,7 +42,7 @@ def role_missing(facts: Facts) -> Results:
                 yield error(f"there is no role {role} that can log in", hint="create it: haop up")
 
 
-@_check("password-differs", "passwords match .env", why=_CHANGED)
+@_check("password-differs")
 def password_differs(facts: Facts) -> Results:
     """Passwords that were changed on the server or in .env only."""
     yield from _password_gaps(facts)
@@ -114,7 +80,7 @@ def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, 
     }
 
 
-@_check("database-missing", "the application's database exists", why=_CHANGED)
+@_check("database-missing")
 def database_missing(facts: Facts) -> Results:
     """A database of haop.toml that is missing, or has another owner."""
     yield from facts.primary_gaps()
@@ -128,28 +94,7 @@ def database_missing(facts: Facts) -> Results:
             yield warning(f"the database {name} belongs to {primary.databases[name]}, not to {owner}", hint=hint)
 
 
-@_check(
-    "collation-changed",
-    "the collation version has not changed",
-    why="Another C library sorts differently, which breaks indexes silently.",
-)
-def collation_changed(facts: Facts) -> Results:
-    """Collations whose version has changed since their indexes were built."""
-    yield from facts.server_gaps
-    for node, server in facts.reachable_servers.items():
-        for name in server.collations:
-            yield error(
-                f"the collation version of {name} has changed on {node}: its indexes may be wrong",
-                node=node,
-                hint="on the primary: REINDEX DATABASE, then ALTER DATABASE or COLLATION ... REFRESH COLLATION VERSION",
-            )
-
-
-@_check(
-    "search-stale",
-    "text search finds the rows that were indexed",
-    why="PostgreSQL 18 and 19 fold and stem words differently, and pg_upgrade keeps what an older version has stored.",
-)
+@_check("search-stale")
 def search_stale(facts: Facts) -> Results:
     """Indexes and columns that miss rows of a sample."""
     yield from facts.primary_gaps()
@@ -158,11 +103,7 @@ def search_stale(facts: Facts) -> Results:
         yield remedy if isinstance(remedy, Gap) else error(message, hint=remedy)
 
 
-@_check(
-    "ctype-ascii",
-    "text search knows the letters of every language",
-    why="With LC_CTYPE C, text search and pg_trgm cannot tell letters from punctuation outside of ASCII.",
-)
+@_check("ctype-ascii")
 def ctype_ascii(facts: Facts) -> Results:
     """Databases in which searches miss words. The database postgres counts only if the application uses it."""
     yield from facts.server_gaps
@@ -174,7 +115,7 @@ def ctype_ascii(facts: Facts) -> Results:
         )
 
 
-@_check("slot-unknown", "every inactive slot belongs to a standby", why=_SLOT)
+@_check("slot-unknown")
 def slot_unknown(facts: Facts) -> Results:
     """Inactive slots that belong to no node."""
     yield from facts.primary_gaps()
@@ -207,11 +148,7 @@ def unknown_slots(facts: Facts) -> Iterator[tuple[str, Slot]]:
                 yield node, slot
 
 
-@_check(
-    "slot-unreserved",
-    "no slot is about to be lost",
-    why=("Then replication fails: 'requested WAL segment has already been removed'."),
-)
+@_check("slot-unreserved")
 def slot_unreserved(facts: Facts) -> Results:
     """A slot that is about to be lost."""
     yield from facts.primary_gaps()
@@ -223,11 +160,7 @@ def slot_unreserved(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "replay-paused",
-    "replay is running on every standby",
-    why=("A setting that is lower than on the primary pauses replay without any other sign."),
-)
+@_check("replay-paused")
 def replay_paused(facts: Facts) -> Results:
     """A standby that receives WAL but does not replay it."""
     yield from facts.server_gaps
@@ -241,11 +174,7 @@ def replay_paused(facts: Facts) -> Results:
             )
 
 
-@_check(
-    "clone-left-over",
-    "no interrupted clone was left behind",
-    why="Then initdb fails: 'directory exists but is not empty'.",
-)
+@_check("clone-left-over")
 def clone_left(facts: Facts) -> Results:
     """Files that an interrupted clone left behind."""
     yield from facts.server_gaps
@@ -254,11 +183,7 @@ def clone_left(facts: Facts) -> Results:
             yield warning(f"an interrupted clone left {path} on {node}", node=node, hint=f"remove it: rm -rf {path}")
 
 
-@_check(
-    "unmarked-primary",
-    "every stopped former primary is fenced",
-    why="A restart policy may start it as a second primary.",
-)
+@_check("unmarked-primary")
 def unmarked_primary(facts: Facts) -> Results:
     """A stopped node with a primary's data and no fence, while another node is primary."""
     if not facts.primary:
@@ -285,14 +210,11 @@ def _password_gaps(facts: Facts) -> Iterator[Gap]:
         yield facts.secrets
 
 
-SERVERS: tuple[Check[Facts], ...] = (
-    hba_weak,
+SERVERS = (
     hba_open,
-    hba_broken,
     role_missing,
     password_differs,
     database_missing,
-    collation_changed,
     search_stale,
     ctype_ascii,
     slot_unknown,

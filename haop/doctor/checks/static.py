@@ -1,34 +1,23 @@
 """Checks of the project's folder, which need no server."""
 
 import re
-from collections.abc import Iterator
 from functools import partial
 
 from haop.backup.commands import keep_findings
 from haop.cluster import orphans
-from haop.doctor.checks.cluster import symptom
+from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
-from haop.model.config.spec import ClusterSpec, Durability, node_image
-from haop.model.diagnosis import Check, Group, Results, Symptom, checking, error, info, warning
+from haop.model.config.spec import Durability, node_image
 from haop.model.finding import Gap
 from haop.operations import salvage
 
 _check = partial(checking, Group.PROJECT)
-_PLAIN_TEXT = "Readable passwords are the most common way into a database."
-_STACK = "An edit outside haop.toml is silently lost, or silently wins."
-_ORPHAN = "The guard does not watch such a node, and its slot retains WAL."
-_FLOATING = "A newer image may bring another C library, which sorts text differently: indexes are silently wrong then."
-_SINGLE_HOST = "A client that knows only one host cannot follow a failover."
 _BETWEEN_CHECKS = 64 * 2**20  # bytes that a log may grow by between two checks of its size
 # Hosts as URLs and connection strings have them: "db1:5432,db2:5432".
 _HOSTS = re.compile(r"(?:@|//|\bhost=)([\w.,:-]+)(?![\w.,:@-])")
 
 
-@_check(
-    "env-unusable",
-    ".env exists and is complete",
-    why="Without its passwords haop cannot connect to the servers.",
-)
+@_check("env-unusable")
 def env_unusable(facts: Facts) -> Results:
     """A `.env` that is missing or incomplete."""
     if isinstance(facts.secrets, Gap):
@@ -38,7 +27,7 @@ def env_unusable(facts: Facts) -> Results:
         yield error(message, hint=restore if is_missing else "correct .env; .env.example shows its keys")
 
 
-@_check("env-readable", "only its owner can read .env", why=_PLAIN_TEXT)
+@_check("env-readable")
 def env_readable(facts: Facts) -> Results:
     """A `.env` that other users can read; every other command refuses it."""
     mode = facts.project.env_mode
@@ -48,19 +37,15 @@ def env_readable(facts: Facts) -> Results:
         yield error(f".env is readable by other users (mode {mode:o})", hint="chmod 600 .env")
 
 
-@_check(
-    "env-variable",
-    "no value of .env names a variable",
-    why="Docker Compose and shells expand ${NAME}. haop does not: the name itself would be the password.",
-)
+@_check("env-variable")
 def env_variable(facts: Facts) -> Results:
     """A value that other programs would expand."""
     if isinstance(facts.secrets, Gap):
         yield facts.secrets
-    yield from map(symptom, facts.project.variables)
+    yield from facts.project.variables
 
 
-@_check("secrets-readable", "only the owner can read the secrets in .haop", why=_PLAIN_TEXT)
+@_check("secrets-readable")
 def secrets_readable(facts: Facts) -> Results:
     """Keys and passwords in `.haop` that other users can read."""
     for path, mode in facts.project.exposed:
@@ -76,7 +61,7 @@ def owner_only(mode: int) -> int:
     return mode & 0o700
 
 
-@_check("password-committed", "no committed file holds a password", why=_PLAIN_TEXT)
+@_check("password-committed")
 def password_committed(facts: Facts) -> Results:
     """A password in a file that is meant to be committed."""
     if isinstance(facts.project.leaks, Gap):
@@ -88,7 +73,7 @@ def password_committed(facts: Facts) -> Results:
         )
 
 
-@_check("env-tracked", "git does not track secrets", why=_PLAIN_TEXT)
+@_check("env-tracked")
 def env_tracked(facts: Facts) -> Results:
     """Secrets in git's history."""
     if isinstance(facts.project.git, Gap):
@@ -101,7 +86,7 @@ def env_tracked(facts: Facts) -> Results:
         )
 
 
-@_check("not-ignored", "git ignores .env and .haop", why=_PLAIN_TEXT)
+@_check("not-ignored")
 def not_ignored(facts: Facts) -> Results:
     """Secrets that the next `git add` would include."""
     if isinstance(facts.project.git, Gap):
@@ -111,7 +96,7 @@ def not_ignored(facts: Facts) -> Results:
         yield warning(f"git does not ignore {path}", hint="add .env and .haop/ to .gitignore")
 
 
-@_check("stack-edited", "no file of stack/ was edited by hand", why=_STACK)
+@_check("stack-edited")
 def stack_edited(facts: Facts) -> Results:
     """A file of `stack/` that was edited by hand."""
     if isinstance(facts.project.stack, Gap):
@@ -124,7 +109,7 @@ def stack_edited(facts: Facts) -> Results:
         )
 
 
-@_check("stack-stale", "stack/ matches haop.toml", why=_STACK)
+@_check("stack-stale")
 def stack_stale(facts: Facts) -> Results:
     """A `stack/` that does not match haop.toml."""
     if isinstance(facts.project.stack, Gap):
@@ -137,30 +122,22 @@ def stack_stale(facts: Facts) -> Results:
         yield warning("files in .haop that docker compose up needs are missing", hint="write them: haop render")
 
 
-@_check("not-in-haop-toml", "there are no orphans: haop.toml names every node and service", why=_ORPHAN)
+@_check("not-in-haop-toml")
 def orphan_services(facts: Facts) -> Results:
     """Nodes and services that haop.toml no longer names."""
     if isinstance(facts.orphans, Gap):
         yield facts.orphans
         return
-    yield from map(symptom, orphans.findings(facts.orphans))
+    yield from orphans.findings(facts.orphans)
 
 
-@_check(
-    "backup-keep-ambiguous",
-    "backup.keep has a clear unit",
-    why="Read as minutes, a retention that meant months would delete almost all backups; without one, the disk fills.",
-)
+@_check("backup-keep-ambiguous")
 def keep_ambiguous(facts: Facts) -> Results:
     """A retention with the unit `m`."""
-    yield from map(symptom, keep_findings(facts.spec))
+    yield from keep_findings(facts.spec)
 
 
-@_check(
-    "up-refused",
-    "haop up can start the cluster",
-    why=("A port in use or an unreadable folder is better found before an outage than after it."),
-)
+@_check("up-refused")
 def up_refused(facts: Facts) -> Results:
     """The reason why `haop up` would refuse to start the cluster."""
     match facts.project.refusal:
@@ -172,7 +149,7 @@ def up_refused(facts: Facts) -> Results:
             yield error(f"haop up would fail: {message}", hint=hint)
 
 
-@_check("image-floating", "images are pinned", why=_FLOATING, runtime="compose")
+@_check("image-floating", runtime="compose")
 def image_floating(facts: Facts) -> Results:
     """Tags that may bring another build at the next pull."""
     spec = facts.spec
@@ -189,7 +166,7 @@ def image_floating(facts: Facts) -> Results:
             yield info(f"the image of {service} is {image}: the next pull may bring another build", hint=hint)
 
 
-@_check("single-host", "the application can connect to every node", why=_SINGLE_HOST, runtime="compose")
+@_check("single-host", runtime="compose")
 def single_host(facts: Facts) -> Results:
     """An environment variable of the application that names only one node."""
     nodes = {node.name for node in facts.spec.nodes}
@@ -205,11 +182,7 @@ def single_host(facts: Facts) -> Results:
                 break
 
 
-@_check(
-    "sync-one-standby",
-    "sync has more than one standby",
-    why="If the only synchronous standby dies, commits are blocked.",
-)
+@_check("sync-one-standby")
 def sync_one_standby(facts: Facts) -> Results:
     """Synchronous replication with a single standby."""
     spec = facts.spec
@@ -221,11 +194,7 @@ def sync_one_standby(facts: Facts) -> Results:
         )
 
 
-@_check(
-    "salvage-large",
-    ".haop/salvage is smaller than 1 GB",
-    why="haop never removes it: it may hold acknowledged writes that no node has any more.",
-)
+@_check("salvage-large")
 def salvage_large(facts: Facts) -> Results:
     """Discarded WAL that was kept at rewinds and rebuilds."""
     if facts.project.salvage_bytes > salvage.LIMIT:
@@ -233,23 +202,14 @@ def salvage_large(facts: Facts) -> Results:
         yield info(message, hint="haop salvage list; to remove old WAL: haop salvage remove --older 90d")
 
 
-@_check(
-    "data-in-folder",
-    "the cluster runs on if the project's folder is lost",
-    why="A deploy, git clean -x or a new checkout may delete or replace that folder.",
-)
+@_check("data-in-folder")
 def data_in_folder(facts: Facts) -> Results:
     """What the applied copy cannot protect."""
     for what in facts.project.inside:
         yield info(f"inside the project's folder: {what}", hint="keep that folder out of deploys and of git clean")
 
 
-@_check(
-    "log-long",
-    "logs of local nodes are rotated",
-    why="Without rotation the log fills the disk, and a full disk stops the primary.",
-    runtime="local",
-)
+@_check("log-long", runtime="local")
 def log_long(facts: Facts) -> Results:
     """A log far over its limit: its rotation was killed, or the server was started by an older haop."""
     limit = facts.spec.local.log_bytes
@@ -262,14 +222,7 @@ def log_long(facts: Facts) -> Results:
             )
 
 
-def unsafe_parameters(spec: ClusterSpec) -> Iterator[Symptom]:
-    """Settings in `[postgres.parameters]` that risk data; for clusters whose servers do not answer."""
-    for name in ("fsync", "full_page_writes"):
-        if spec.parameters.get(name) in {"off", "false", "no", "0"}:
-            yield error(f"{name} is off in haop.toml", hint=f"remove {name} from [postgres.parameters], then haop up")
-
-
-PROJECT: tuple[Check[Facts], ...] = (
+PROJECT = (
     env_unusable,
     env_readable,
     env_variable,

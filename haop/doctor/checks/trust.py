@@ -5,36 +5,24 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from haop.cluster import limits
-from haop.doctor.checks.cluster import symptom
+from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
-from haop.model.diagnosis import Check, Group, Results, checking, info, warning
 from haop.model.finding import Gap, Severity
 from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
 
-_CODE = "The files in a project's folder decide what haop runs, and as which user."
 _SAFE_POOLER = (1, 26, 1)
 _PATCHED_POOLERS = {"12": 2}  # the release of Debian, and the first of its updates that has the fix
-_PATH = (
-    "A superuser runs the first function that the search_path finds, with all rights (PostgreSQL's manual, "
-    "'Writing SECURITY DEFINER Functions Safely'; CVE-2018-1058)."
-)
 
 
-@checking(Group.PROJECT, code="folder-writable", title="only the owner can write the project's files", why=_CODE)
+@checking(Group.PROJECT, code="folder-writable")
 def folder_writable(facts: Facts) -> Results:
     """Files that decide what haop runs and that other users can write."""
     for path, mode in facts.project.writable:
         yield warning(f"{path} is writable by other users (mode {mode:o})", hint=f"chmod go-w {path}")
 
 
-@checking(
-    Group.PROJECT,
-    code="link-among-data",
-    title="there are no symbolic links in the nodes' folders",
-    why=_CODE,
-    runtime="local",
-)
+@checking(Group.PROJECT, code="link-among-data", runtime="local")
 def link_among_data(facts: Facts) -> Results:
     """Symbolic links that the servers' user created; haop follows them only with that user's rights."""
     for path, target in facts.project.links:
@@ -44,12 +32,7 @@ def link_among_data(facts: Facts) -> Results:
         )
 
 
-@checking(
-    Group.SERVERS,
-    code="application-superuser",
-    title="the application's role is not a superuser",
-    why="An attacker who controls the application would control every node.",
-)
+@checking(Group.SERVERS, code="application-superuser")
 def application_superuser(facts: Facts) -> Results:
     """An application whose role is a superuser, or can reach the servers' files."""
     yield from facts.primary_gaps()
@@ -63,7 +46,7 @@ def application_superuser(facts: Facts) -> Results:
         )
 
 
-@checking(Group.SERVERS, code="search-path-set", title="the database sets no search_path", why=_PATH)
+@checking(Group.SERVERS, code="search-path-set")
 def search_path_set(facts: Facts) -> Results:
     """A search_path that applies to every session in the database, except haop's own."""
     yield from _database_gaps(facts)
@@ -78,12 +61,7 @@ def search_path_set(facts: Facts) -> Results:
         )
 
 
-@checking(
-    Group.SERVERS,
-    code="definer-open",
-    title="every SECURITY DEFINER function of a superuser sets its search_path",
-    why=_PATH,
-)
+@checking(Group.SERVERS, code="definer-open")
 def definer_open(facts: Facts) -> Results:
     """SECURITY DEFINER functions of a superuser that set no search_path."""
     yield from _database_gaps(facts)
@@ -95,13 +73,7 @@ def definer_open(facts: Facts) -> Results:
             )
 
 
-@checking(
-    Group.MACHINE,
-    code="engine-lets-in",
-    title="containers are reachable only at their published addresses",
-    why="Before Docker 28, machines on the same network can reach containers directly.",
-    runtime="compose",
-)
+@checking(Group.MACHINE, code="engine-lets-in", runtime="compose")
 def docker_exposes_containers(facts: Facts) -> Results:
     """Ports that are published on 127.0.0.1, but that machines on the same network can reach."""
     if facts.machine.engine is None:
@@ -119,25 +91,15 @@ def _database_gaps(facts: Facts) -> Iterator[Gap]:
         yield Gap(f"database {facts.spec.database}: {primary.closed}", failed=True)
 
 
-@checking(
-    Group.SERVERS,
-    code="certificate-ends",
-    title="no certificate ends soon",
-    why="Clients that verify the server refuse one whose certificate has ended.",
-)
+@checking(Group.SERVERS, code="certificate-ends")
 def certificate_expiry(facts: Facts) -> Results:
     """The rule of `haop status`. Here a warning changes no exit code, so its information is one."""
     yield from (expiry for expiry in facts.certificates.values() if isinstance(expiry, Gap))
-    for found in map(symptom, limits.certificates(facts.certificates, SYSTEM_CLOCK.now())):
+    for found in limits.certificates(facts.certificates, SYSTEM_CLOCK.now()):
         yield replace(found, severity=Severity.WARNING) if found.severity is Severity.INFO else found
 
 
-@checking(
-    Group.SERVERS,
-    code="pooler-old",
-    title="PgBouncer has its security fixes",
-    why="PgBouncer 1.17 to 1.26.0 lets a client log in as another role (CVE-2026-107350).",
-)
+@checking(Group.SERVERS, code="pooler-old")
 def pooler_old(facts: Facts) -> Results:
     """A PgBouncer before 1.26.1, unless it is a security update of a distribution."""
     if isinstance(facts.pooler, Gap):
@@ -153,21 +115,16 @@ def pooler_old(facts: Facts) -> Results:
         )
 
 
-@checking(
-    Group.SERVERS,
-    code="pooler-prepared-statements",
-    title="PgBouncer supports prepared statements",
-    why="Many drivers prepare statements by default, some only after several uses: the errors begin under load.",
-)
+@checking(Group.SERVERS, code="pooler-prepared-statements")
 def pooler_prepared_statements(facts: Facts) -> Results:
     """A PgBouncer before 1.21."""
     if isinstance(facts.pooler, Gap):
         yield facts.pooler
     else:
-        yield from map(symptom, pooler.version_findings(facts.pooler))
+        yield from pooler.version_findings(facts.pooler)
 
 
-TRUST: tuple[Check[Facts], ...] = (
+TRUST = (
     folder_writable,
     link_among_data,
     application_superuser,

@@ -1,14 +1,16 @@
-"""The pages of the manual that explain codes, as plain text. The wheel has them, so they need no network."""
+"""The entries of the catalogue as Markdown for the reference, and as plain text for `haop explain`."""
 
 import difflib
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from haop import catalogue
 from haop.errors import Refused
-from haop.system.files import shipped
 
+FINDINGS_PAGE, ADOPTION_PAGE = "troubleshooting.md", "adopt-codes.md"
+STATUS, DOCTOR = "Found by haop status", "Found by haop doctor"
 _LINK = re.compile(r"\[([^\]]+)\]\(([^)\s]+)\)")
 _KEPT_SPACE = "\xa0"  # textwrap does not break a line there
 
@@ -27,7 +29,12 @@ class Explanation:
 
 def explanations() -> list[Explanation]:
     """Every explained code, in the order of the manual. `haop adopt` shares some codes with findings."""
-    return [*_sections("troubleshooting.md"), *_rows("adopt-codes.md")]
+    return [
+        *_findings(STATUS, catalogue.of_status()),
+        *_findings(DOCTOR, catalogue.of_doctor()),
+        *_topics(),
+        *_remarks(),
+    ]
 
 
 def explain(typed: str) -> list[Explanation]:
@@ -50,37 +57,42 @@ def _key(text: str) -> str:
     return "-".join(re.findall(r"[^\W_]+", text.lower()))
 
 
-def _parts(text: str, mark: str) -> Iterator[tuple[str, str]]:
-    """The title and the text below each heading of that level."""
-    for part in re.split(rf"(?m)^{mark} ", text)[1:]:
-        title, _, body = part.partition("\n")
-        yield title, body.strip()
+def _findings(chapter: str, entries: Mapping[str, catalogue.Entry]) -> Iterator[Explanation]:
+    for entry in entries.values():
+        severity = "" if entry.meaning.startswith("**") else f"**{entry.severities[0]}.** "
+        items = {"Why it matters": entry.reason, "haop did": entry.action, "Do": entry.remedy, "Alert": _alerts(entry)}
+        bullets = "\n".join(f"- {name}: {' '.join(text.split())}" for name, text in items.items() if text)
+        parts = (f"{severity}{entry.meaning}", bullets, entry.notes)
+        yield Explanation(entry.code, chapter, FINDINGS_PAGE, "\n\n".join(part.strip() for part in parts if part))
 
 
-def _chapters(page: str) -> Iterator[tuple[str, str]]:
-    return _parts((shipped("docs") / page).read_text(encoding="utf-8"), "##")
+def _alerts(entry: catalogue.Entry) -> str:
+    def text(rule: catalogue.AlertRule) -> str:
+        node = f" for {rule.node.replace('.*', '').replace('-', '')}" if rule.node != ".*" else ""
+        severity = f" as {rule.severity}" if rule.severity != ".*" else ""
+        return f"`{rule.name}`{node}{severity}".replace("|", " or ")
+
+    return f"{', otherwise '.join(map(text, entry.alerts)) or 'none'}."
 
 
-def _sections(page: str) -> Iterator[Explanation]:
-    for chapter, text in _chapters(page):
-        sections = [*_parts(text, "###")]
-        for title, body in sections:
-            for name in title.split(", "):
-                yield Explanation(name.lower().replace(" ", "-"), chapter, page, body)
-        if not sections:
-            yield Explanation(_key(chapter), "Other topics", page, text)
+def _topics() -> Iterator[Explanation]:
+    for topic in catalogue.topics():
+        for name in topic.heading.split(", "):
+            code = name.lower().replace(" ", "-")
+            yield Explanation(code, topic.chapter or "Other topics", FINDINGS_PAGE, topic.text.strip())
 
 
-def _rows(page: str) -> Iterator[Explanation]:
-    for chapter, text in _chapters(page):
-        columns: list[str] = []
-        for line in text.splitlines():
-            if line.startswith("| code |"):
-                columns = _cells(line)[1:]
-            elif line.startswith("| `"):
-                code, *cells = _cells(line)
-                body = "\n".join(f"- {name.capitalize()}: {cell}" for name, cell in zip(columns, cells, strict=True))
-                yield Explanation(code.strip("`"), f"{chapter} (haop adopt)", page, body)
+def _remarks() -> Iterator[Explanation]:
+    for each in catalogue.remarks("refusals"):
+        text = f"- The database: {' '.join(each.meaning.split())}\n- Do: {' '.join(each.remedy.split())}"
+        yield Explanation(each.code, "Reasons for refusal (haop adopt)", ADOPTION_PAGE, text)
+    for each in catalogue.remarks("notes"):
+        yield Explanation(each.code, "Notes in the plan (haop adopt)", ADOPTION_PAGE, f"- Means: {note_text(each)}")
+
+
+def note_text(note: catalogue.Remark) -> str:
+    """A note of `haop adopt` in one line."""
+    return ("14 and older: " if note.only == "dump" else "") + " ".join(note.meaning.split())
 
 
 def _cells(row: str) -> list[str]:
@@ -116,7 +128,7 @@ def _plain(markdown: str, page: str) -> str:
         words, target = match.groups()
         if "://" in target:
             return target
-        if not target.startswith("#") or page != "troubleshooting.md":
+        if not target.startswith("#") or page != FINDINGS_PAGE:
             return f"{words} (docs/{target})"
         command = f"`haop explain {target[1:]}`"
         return command if words == target[1:] else f"{words} ({command})"

@@ -1,0 +1,74 @@
+"""Generates docs/adopt-codes.md from haop/catalogue/adoption.toml and haop/adoption/service_keys.py.
+
+Run it after a change there: .venv/bin/python docs/adoption_codes.py
+"""
+
+import sys
+from pathlib import Path
+
+from haop import catalogue
+from haop.adoption.service_keys import KEYS, Fate
+from haop.catalogue.explanations import ADOPTION_PAGE, note_text
+
+PAGE = Path(__file__).with_name(ADOPTION_PAGE)
+
+HEAD = """\
+# Codes of haop adopt
+
+<!-- Written by docs/adoption_codes.py. Do not edit: change haop/catalogue/adoption.toml, then run it again. -->
+
+[haop adopt](adopt.md) turns an existing PostgreSQL container into a cluster. This page lists every code in its plan and
+its `--json` output. Take a backup first: the adoption moves your only copy of the data.
+
+## Reasons for refusal"""
+REFUSALS = {
+    None: "The exit code is 2, and nothing has changed. haop lists all reasons at once, each with a hint.",
+    "dump": "These apply only to [14 and older](adopt.md#postgresql-14-and-older):",
+    "in-place": "These apply only to a service that is adopted in place:",
+}
+NOTES = """\
+## Notes in the plan
+
+The plan lists these under "notes". None of them stops the adoption.
+
+| code | means |
+|---|---|"""
+FATES = (
+    "The nodes get it; of `deploy`, only the limits.",
+    "It stays with the service, which is the endpoint.",
+    "The nodes do not get it, and the plan names it. So it is with any key that is not listed here.",
+    "Some values are refused; see above.",
+    "It is refused.",
+)
+VARIABLES = """\
+Of the official image's variables, haop reads `POSTGRES_USER`, `POSTGRES_PASSWORD` and `POSTGRES_DB`, also in their
+`_FILE` forms. It finds the data wherever `PGDATA` has put them. `POSTGRES_INITDB_ARGS` has had its effect, which is
+in the data. `POSTGRES_INITDB_WALDIR` is refused as `links`, and `POSTGRES_HOST_AUTH_METHOD=trust` as `trust`. The
+variables of libpq, such as `PGUSER` and `PGTZ`, stay with the service's clients. The servers get all other
+variables."""
+
+
+def main() -> int:
+    PAGE.write_text(page(), encoding="utf-8")
+    return 0
+
+
+def page() -> str:
+    lines = [HEAD]
+    for only, introduction in REFUSALS.items():
+        lines += [f"\n{introduction}\n\n| code | the database | do |\n|---|---|---|"]
+        refusals = (each for each in catalogue.remarks("refusals") if each.only == only)
+        lines += [row(f"`{each.code}`", each.meaning, each.remedy) for each in refusals]
+    lines += [f"\n{NOTES}", *(row(f"`{each.code}`", note_text(each)) for each in catalogue.remarks("notes"))]
+    lines += ["\n## Keys of the service\n\n| what becomes of it | keys of Compose |\n|---|---|"]
+    for fate, text in zip(Fate, FATES, strict=True):
+        lines += [row(text, ", ".join(f"`{key}`" for key in KEYS if KEYS[key] is fate))]
+    return "\n".join([*lines, f"\n{VARIABLES}\n"])
+
+
+def row(*cells: str) -> str:
+    return f"| {' | '.join(' '.join(cell.split()) for cell in cells)} |"
+
+
+if __name__ == "__main__":
+    sys.exit(main())

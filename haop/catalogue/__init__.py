@@ -1,0 +1,113 @@
+"""Every code that haop reports: what it means, why it matters, its remedy, and whether it raises an alert.
+
+The TOML files beside this module are the only place for that. `haop status`, `haop doctor`, the alert rules,
+`haop explain` and the reference all read them. A rule that finds a problem adds only what it has observed: the message,
+the node, and a hint with their names in it.
+"""
+
+import tomllib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any, Literal
+
+from haop.model.finding import Severity
+
+Needs = Literal["nothing", "status", "nodes", "roles", "primary", "replication"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AlertRule:
+    """The alert that a finding raises, if its node and severity match these regular expressions."""
+
+    name: str
+    node: str = ".*"
+    severity: str = ".*"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """One finding. `meaning`, `action`, `remedy` and `notes` are Markdown, with links into the manual."""
+
+    code: str
+    title: str  # what is true while the finding is absent
+    reason: str  # why haop looks for it
+    severities: Sequence[Severity]
+    meaning: str  # with several severities, it says which one applies when
+    action: str = ""  # what haop has done about it
+    remedy: str
+    notes: str = ""
+    alerts: Sequence[AlertRule] = ()  # the first that matches; none: it raises no alert
+    # Whether the application's writes fail although there is a primary; "on-primary": unless it names a standby.
+    stops_writes: Literal["always", "on-primary"] | None = None
+    blocks_switchover: bool | None = None  # None: if it names a node
+    hides_others: bool = False  # its node or service cannot be examined, so other findings vanish without a recovery
+    worsens_to: Sequence[str] = ()  # if one of these takes its place, the problem has not ended
+    covered_by: Sequence[str] = ()  # as an info it only repeats one of these
+    # For a finding of `haop status` as a check of `haop doctor`: what must answer, and the only runtime that has it.
+    needs: Needs = "status"
+    runtime: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Remark:
+    """A reason for which `haop adopt` refuses a database, or a note in its plan."""
+
+    code: str
+    meaning: str
+    remedy: str = ""
+    only: Literal["dump", "in-place"] | None = None  # the kind of adoption that can have it
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Topic:
+    """A section of the reference that is about no finding."""
+
+    heading: str
+    text: str
+    chapter: str | None = None  # None: it is a chapter itself
+
+
+@cache
+def of_status() -> Mapping[str, Entry]:
+    """The findings of `haop status`, by code."""
+    return _entries("status")
+
+
+@cache
+def of_doctor() -> Mapping[str, Entry]:
+    """The findings that only `haop doctor` prints, by code."""
+    return _entries("doctor")
+
+
+def find(code: str) -> Entry | None:
+    """None for an unknown code, which the guard or the records of another version of haop may have."""
+    return of_status().get(code) or of_doctor().get(code)
+
+
+def remarks(kind: Literal["refusals", "notes"]) -> Sequence[Remark]:
+    """The codes of `haop adopt`."""
+    return [Remark(code=code, **values) for code, values in _read("adoption")[kind].items()]
+
+
+def topics() -> Sequence[Topic]:
+    return [Topic(**values) for values in _read("topics")["topics"]]
+
+
+def _entries(name: str) -> Mapping[str, Entry]:
+    return {code: _entry(code, **values) for code, values in _read(name).items()}
+
+
+def _entry(code: str, *, reason: str, severities: list[str], alerts: Sequence[Any] = (), **values: Any) -> Entry:
+    return Entry(
+        code=code,
+        reason=" ".join(reason.split()),
+        severities=[Severity(each) for each in severities],
+        alerts=[AlertRule(**each) for each in alerts],
+        **values,
+    )
+
+
+def _read(name: str) -> dict[str, Any]:
+    return tomllib.loads(Path(__file__).with_name(f"{name}.toml").read_text(encoding="utf-8"))

@@ -1,0 +1,129 @@
+"""The rules for servers that work today, but lose data or do not start at the next failure. Pure.
+
+`haop doctor` prints these findings, and the guard raises an alert for the errors. `haop status` does not gather their
+facts, which cost two more connections to each node.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from haop.model.config.spec import ClusterSpec
+from haop.model.diagnosis import ServerFacts
+from haop.model.finding import Finding, Severity
+from haop.model.service import DiskFacts
+from haop.model.settings import HOT_STANDBY_LIMITS
+
+REWRITE_HBA = "remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
+_UNSAFE_IF_OFF = {
+    "fsync": "a power failure may corrupt its data",
+    "full_page_writes": "pages that a crash left half-written cannot be repaired",
+}
+
+
+def of_servers(spec: ClusterSpec, servers: Mapping[str, ServerFacts], primary: str | None) -> Iterator[Finding]:
+    """The findings about the servers that answered."""
+    for node, server in servers.items():
+        yield from _durability(spec, node, server)
+        yield from _replication(spec, node, server, servers.get(primary or ""))
+        yield from _access(spec, node, server)
+        for name in server.collations:
+            yield Finding(
+                code="collation-changed",
+                severity=Severity.ERROR,
+                node=node,
+                message=f"the collation version of {name} has changed on {node}: its indexes may be wrong",
+                hint="on the primary: REINDEX DATABASE, then ALTER DATABASE or COLLATION ... REFRESH COLLATION VERSION",
+            )
+
+
+def of_data_directory(node: str, disk: DiskFacts) -> Iterator[Finding]:
+    """A data directory that its server cannot use, or that others can read."""
+    if not disk.owned or disk.mode not in {0o700, 0o750}:
+        owner = "" if disk.owned else ", and does not belong to the server's user"
+        yield Finding(
+            code="data-mode",
+            severity=Severity.ERROR,
+            node=node,
+            message=f"the data directory of {node} has mode {disk.mode:o}{owner}",
+            hint="chmod 700, and chown to the user that runs the server",
+        )
+
+
+def setting_hint(spec: ClusterSpec, node: str, server: ServerFacts, name: str) -> str:
+    """How to correct a setting, in the place where it was made."""
+    if name in server.overridden:
+        return f"on {node}: ALTER SYSTEM RESET {name}; then haop up"
+    if name in spec.parameters:
+        return "remove it from [postgres.parameters] in haop.toml, then haop up"
+    return f"set {name} in haop.toml, then haop up"
+
+
+def _durability(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[Finding]:
+    for name, danger in _UNSAFE_IF_OFF.items():
+        if server.settings[name] == "off":
+            yield Finding(
+                code="not-durable",
+                severity=Severity.ERROR,
+                node=node,
+                message=f"{name} is off on {node}: {danger}",
+                hint=setting_hint(spec, node, server, name),
+            )
+    value, sync = server.settings["synchronous_commit"], spec.synchronous
+    if value == "off" or (sync and value == "local"):
+        danger = "haop.toml wants commits to wait for another server" if sync else "a crash loses acknowledged writes"
+        yield Finding(
+            code="commit-not-durable",
+            severity=Severity.ERROR if sync else Severity.WARNING,
+            node=node,
+            message=f"synchronous_commit is {value} on {node}: {danger}",
+            hint=setting_hint(spec, node, server, "synchronous_commit"),
+        )
+
+
+def _replication(spec: ClusterSpec, node: str, server: ServerFacts, primary: ServerFacts | None) -> Iterator[Finding]:
+    if server.settings["wal_level"] == "minimal":
+        yield Finding(
+            code="wal-minimal",
+            severity=Severity.ERROR,
+            node=node,
+            message=f"wal_level is minimal on {node}: no standby can follow it",
+            hint=f"on {node}: ALTER SYSTEM RESET wal_level; then haop restart {node}",
+        )
+    for name in sorted(HOT_STANDBY_LIMITS):
+        if primary and server.in_recovery and int(server.settings[name]) < int(primary.settings[name]):
+            yield Finding(
+                code="settings-lower",
+                severity=Severity.ERROR,
+                node=node,
+                message=f"{name} is {server.settings[name]} on {node}, {primary.settings[name]} on the primary: replay "
+                "pauses, and the standby may not start again",
+                hint=f"{setting_hint(spec, node, server, name)} --yes",
+            )
+
+
+def _access(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[Finding]:
+    for rule in server.rules:
+        line = f"line {rule.line} of pg_hba.conf on {node}"
+        if rule.error:
+            message = f"{line}: {rule.error}"
+            yield Finding(code="hba-broken", severity=Severity.ERROR, node=node, message=message, hint=REWRITE_HBA)
+        elif rule.weak:
+            is_trust = rule.method == "trust"
+            yield Finding(
+                code="hba-weak",
+                severity=Severity.ERROR if is_trust else Severity.WARNING,
+                node=node,
+                message=f"{line} is {rule.method}{': no password is needed' if is_trust else ''}",
+                hint=REWRITE_HBA,
+            )
+    replication = [rule for rule in server.rules if "replication" in rule.databases]
+    if not replication:
+        message = f"pg_hba.conf on {node} has no line for replication: standbys cannot connect"
+        yield Finding(code="hba-broken", severity=Severity.ERROR, node=node, message=message, hint=REWRITE_HBA)
+    if spec.hosts and not any(rule.kind == "local" for rule in replication):
+        yield Finding(
+            code="timeline-unknown",
+            severity=Severity.ERROR,
+            node=node,
+            message=f"pg_hba.conf on {node} has no line 'local replication'",
+            hint="haop up sets it again",
+        )
