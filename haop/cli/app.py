@@ -189,6 +189,7 @@ def root(
 def main() -> None:
     """The entry point of the command `haop`."""
     atexit.register(gc.freeze)  # or the collection at exit would scan all modules
+    terminal.wrap_standard_error()
     terminal.escape_unencodable()
     terminal.handle_signals()
     terminal.clear_libpq_environment()

@@ -1,4 +1,4 @@
-"""The lists of commands in `--help`: by task, and with whole sentences."""
+"""`--help`: commands by task and with whole sentences, in lines that break no option and no command."""
 
 import sys
 from collections.abc import Iterable
@@ -7,6 +7,7 @@ from typing import Any
 from typer.core import TyperGroup
 
 from haop.cli import habits
+from haop.cli.terminal import screen_width
 
 TASKS = {
     "The main job": ("init", "up", "status", "drill", "logs"),
@@ -20,10 +21,42 @@ TASKS = {
     "Move in and out": ("adopt", "move", "join", "export"),
 }
 _OTHER = "Other commands"
+_WIDEST = 80  # longer lines are hard to read
+
+# typer vendors click, so these classes are reachable only through typer's own.
+_ClickContext: Any = TyperGroup.context_class
+_ClickFormatter: Any = _ClickContext.formatter_class
+
+
+class _ScreenFormatter(_ClickFormatter):  # type: ignore[misc]
+    """Lets click write each paragraph as one line, and wraps it afterwards: click breaks at every hyphen."""
+
+    def __init__(self, columns: int) -> None:
+        super().__init__(width=sys.maxsize)
+        self._columns = columns
+
+    def getvalue(self) -> str:
+        from haop.model.wrapping import wrap
+
+        return wrap(super().getvalue(), self._columns, hang=0)
+
+
+class _Context(_ClickContext):  # type: ignore[misc]
+    def make_formatter(self) -> Any:
+        width = None if self.terminal_width else screen_width(sys.stdout)  # the manual's generator sets its own
+        return _ScreenFormatter(min(width, _WIDEST)) if width else super().make_formatter()
 
 
 class Group(TyperGroup):
     """A command with subcommands. Their summaries wrap, where typer would cut them."""
+
+    context_class = _Context
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        """The subcommand, with this group's layout of the help."""
+        if command := super().get_command(ctx, cmd_name):
+            command.context_class = _Context
+        return command
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """Write the first sentence of each command's help; those of `haop` itself by task."""

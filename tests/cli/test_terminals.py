@@ -1,15 +1,18 @@
-"""Output never crashes haop: on a Latin-1 terminal, an ASCII terminal, or a closed stream."""
+"""Output never crashes haop: on a Latin-1 terminal, an ASCII terminal, or a closed stream. It fits 80 columns."""
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from haop.cluster import Cluster
 from tests import support
+from tests import terminal as screen
 from tests.findings import assert_succeeded
 
 HAOP = (sys.executable, "-m", "haop")
@@ -58,6 +61,46 @@ def test_no_command_ends_with_a_traceback(shop: Cluster, terminal: str) -> None:
         assert b"Traceback" not in done.stderr, done.stderr
     refused = run(shop, terminal, "-C", "/nowhere/ñandú→", "status")
     assert (refused.returncode, b"Traceback" in refused.stderr) == (2, False), refused.stderr
+
+
+def test_screens_of_a_running_cluster_fit_80_columns(shop: Cluster) -> None:
+    for command in (
+        "up",
+        "status",
+        "check",
+        "doctor",
+        "guard status",
+        "drill list",
+        "switchover --dry-run",
+        "rebuild db2 --dry-run",
+        "events",
+        "logs",
+    ):
+        code = 3 if command == "doctor" else 0  # the tests' clusters run without fsync
+        line = f"{shlex.join(HAOP)} {command}"
+        shown = screen.run(line, shop.project.root, answers={"guard at boot?": "n"}, code=code)
+        screen.assert_fits(shown)
+
+
+@pytest.mark.quick
+def test_an_error_is_wrapped_on_a_terminal_and_not_in_a_pipe(folder: Path) -> None:
+    command = f"{shlex.join(HAOP)} status"
+    piped = screen.run(f"set -o pipefail; {command} 2>&1 | cat", folder, code=2)
+    assert max(map(len, piped.splitlines())) > 40
+    shown = screen.run(command, folder, code=2, width=40)
+    screen.assert_fits(shown, 40)
+    assert shown.split() == piped.split()
+    assert "haop init shop" in shown
+
+
+@pytest.mark.quick
+def test_usage_errors_and_questions_fit_80_columns(folder: Path) -> None:
+    refused = screen.run(f"{shlex.join(HAOP)} dsn --format unheard-of", folder, code=2)
+    assert "unheard-of" in refused
+    answers = {"Folder for": "", "Address for alerts": ""}
+    created = screen.run(f"{shlex.join(HAOP)} init shop --runtime compose", folder, answers=answers)
+    assert "(Enter: no alerts):" in " ".join(created.split())
+    screen.assert_fits(refused + created)
 
 
 @pytest.mark.parametrize("terminal", ["ascii", "latin-1"])

@@ -21,21 +21,45 @@ from rich.style import Style
 from rich.text import Text
 
 from haop.cli.json_output import print_document
+from haop.cli.terminal import screen_width, wrapped_for
 from haop.model.service import LogLine
 from haop.model.text import escape_controls
+from haop.model.wrapping import pieces
 from haop.system.progress import showing_waits
 from haop.system.waiting import meanwhile
 
 
-class _SafeConsole(Console):
-    """Escapes control characters and markup: the text contains names from the database."""
+class SafeConsole(Console):
+    """Escapes control characters and markup: the text contains names from the database.
+
+    On a terminal it breaks lines with `haop.model.wrapping`, because rich would cut commands and long words.
+    """
+
+    def print(self, *objects: Any, **how: Any) -> None:
+        """A terminal ignores `soft_wrap`, except with `end=""`: that prints a document, such as a unit file."""
+        if screen_width(self.file) and not (how.get("soft_wrap") and how.get("end") == ""):
+            how |= {"soft_wrap": False, "overflow": "ignore", "crop": False}
+        super().print(*objects, **how)
+
+    def render_lines(
+        self, renderable: RenderableType, options: ConsoleOptions | None = None, **how: Any
+    ) -> list[list[Segment]]:
+        """For cells and live displays. rich crops these, so what is too wide must continue on the next row."""
+        if screen_width(self.file):
+            options = (options or self.options).update(overflow="fold")
+        return super().render_lines(renderable, options, **how)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+        """Every text passes through here, also that of a group or a cell."""
+        options = options or self.options
+        if isinstance(renderable, str | Text) and not options.no_wrap and screen_width(self.file):
+            whole = self.render_str(renderable) if isinstance(renderable, str) else renderable
+            renderable = _wrapped(whole, options.max_width, hang=2 if options.max_width == self.width else 0)
         for text, style, control in super().render(renderable, options):
             yield Segment(text if control else escape_controls(text), style, control)
 
 
-class _ProgressConsole(_SafeConsole):
+class _ProgressConsole(SafeConsole):
     """Ignores a broken pipe: lost progress output must not abort a command."""
 
     def on_broken_pipe(self) -> None:
@@ -45,8 +69,17 @@ class _ProgressConsole(_SafeConsole):
 
 # Without a terminal, lines are wide: the output goes to a file or to grep, where a table must not be cut.
 _WIDTH = None if sys.stdout.isatty() else int(os.environ.get("COLUMNS", "160"))
-OUT = _SafeConsole(highlight=False, markup=False, emoji=False, width=_WIDTH)
+OUT = SafeConsole(highlight=False, markup=False, emoji=False, width=_WIDTH)
 ERR = _ProgressConsole(stderr=True, highlight=False, markup=False, emoji=False)
+
+
+def _wrapped(text: Text, width: int, *, hang: int) -> Text:
+    rows = [
+        Text(" " * indent).append_text(line[start:end])
+        for line in text.split(allow_blank=True)
+        for indent, start, end in pieces(line.plain, width, hang=hang)
+    ]
+    return text.blank_copy("\n").join(rows)
 
 
 def start_following() -> None:
@@ -88,12 +121,13 @@ def print_log(line: LogLine, colour: str, times: int = 1, *, dated: bool = False
 
 
 def print_plain(*parts: tuple[str, str]) -> None:
-    """Print a line of (text, style) pairs without wrapping it. Much faster than rich's layout, for long logs.
+    """Print a line of (text, style) pairs, wrapped only on a terminal. Much faster than rich's layout, for long logs.
 
     Control characters are escaped: clients can write them into the log.
     """
     styled = OUT.is_terminal and not OUT.no_color
-    OUT.file.write("".join(_styled(text, style) if styled else escape_controls(text) for text, style in parts) + "\n")
+    line = "".join(_styled(text, style) if styled else escape_controls(text) for text, style in parts)
+    OUT.file.write((wrapped_for(OUT.file, line, hang=4) if OUT.is_terminal else line) + "\n")
 
 
 def _styled(text: str, style: str) -> str:

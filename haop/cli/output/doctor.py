@@ -2,20 +2,41 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from typing import Any
 
-from rich.console import Group, RenderableType
+from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 from rich.table import Table
 from rich.text import Text
 
 from haop.cli.output.status import STYLES, findings_document
+from haop.cli.terminal import screen_width
 from haop.doctor import protection
 from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.examination import Examination, FixResult
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.model.text import one_line
+
+
+@dataclass(frozen=True)
+class _Findings:
+    """The severity of each finding, and its text beside it."""
+
+    rows: Sequence[tuple[Severity, Text]]
+
+    def __rich_console__(self, console: Console, _options: ConsoleOptions) -> RenderResult:
+        if screen_width(console.file):  # as lines, because a cell would cut a command that is wider than it
+            width = max(len(severity) for severity, _ in self.rows) + 1
+            for severity, details in self.rows:
+                first, *more = details.split()
+                yield Text.assemble((f"{severity:{width}}", STYLES[severity]), first)
+                yield from (Text.assemble(" " * width, line) for line in more)
+            return
+        table = Table.grid(padding=(0, 1))
+        for severity, details in self.rows:
+            table.add_row(Text(str(severity), STYLES[severity]), details)
+        yield table
 
 
 def exit_code(examination: Examination) -> int:
@@ -31,11 +52,8 @@ def report(examination: Examination) -> RenderableType:
     """What the cluster survives; the findings, worst first; the counts; why some checks could not run."""
     why = {diagnosis.code: diagnosis.why for diagnosis in examination.diagnoses}
     width = max((len(finding.code) for finding in examination.findings), default=0)
-    table = Table.grid(padding=(0, 1))
-    for finding in examination.findings:
-        details = _finding(finding, why.pop(finding.code, None), width)
-        table.add_row(Text(str(finding.severity), STYLES[finding.severity]), details)
-    findings = [table] if examination.findings else []
+    rows = [(each.severity, _finding(each, why.pop(each.code, None), width)) for each in examination.findings]
+    findings = [_Findings(rows)] if rows else []
     return Group(
         *map(_answer, protection.answers(examination.facts)),
         Text(),

@@ -1,6 +1,6 @@
 """Tables that fit the terminal: the least important columns are dropped first, no cell is cut."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from rich import box
@@ -8,6 +8,9 @@ from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table
 from rich.text import Text
+
+from haop.cli.terminal import screen_width
+from haop.model.wrapping import unbreakable
 
 _WRAPPED_WIDTH = 24  # a column of sentences is readable from that width on
 
@@ -36,26 +39,62 @@ class FittedTable:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Draw the table for rich: multi-word headings are wrapped first, then columns are dropped."""
         shown = list(range(len(self.columns)))
-        wrap_headings = self._width(shown, wrap_headings=False) > options.max_width
+        on_screen = bool(screen_width(console.file))
+        least = [self._widest_word(index) if on_screen else 0 for index in shown]
+        wrap_headings = self._width(shown, least, wrap_headings=False) > options.max_width
         for index in sorted((i for i in shown if self.columns[i].drop_order), key=lambda i: self.columns[i].drop_order):
-            if self._width(shown, wrap_headings=wrap_headings) <= options.max_width:
+            if self._width(shown, least, wrap_headings=wrap_headings) <= options.max_width:
                 break
             shown.remove(index)
-        yield self._table(
-            shown,
-            wrap_headings=wrap_headings,
-            fits=self._width(shown, wrap_headings=wrap_headings) <= options.max_width,
-        )
+        spare = options.max_width - self._width(shown, least, wrap_headings=wrap_headings)
+        if on_screen and spare < 0:
+            yield from self._stacked(shown)
+            return
+        table = self._table(shown, wrap_headings=wrap_headings, fits=spare >= 0)
+        if on_screen:  # rich would share the room evenly, whatever the longest word of a column
+            wrapping = [index for index in shown if self.columns[index].wraps]
+            for index in wrapping:
+                longest = self._longest(index, wrap_headings=wrap_headings)
+                width = max(least[index], _WRAPPED_WIDTH) + spare // len(wrapping)
+                table.columns[shown.index(index)].width = min(longest, width)
+        yield table
 
     def _heading(self, index: int, *, wrap_headings: bool) -> str:
         heading = self.columns[index].heading
         return heading.replace(" ", "\n") if wrap_headings else heading
 
-    def _width(self, shown: Sequence[int], *, wrap_headings: bool) -> int:
+    def _longest(self, index: int, *, wrap_headings: bool) -> int:
+        cells = [self._heading(index, wrap_headings=wrap_headings), *(str(row[index]) for row in self.rows)]
+        return max(cell_len(line) for cell in cells for line in cell.splitlines() or [""])
+
+    def _widest_word(self, index: int) -> int:
+        """A command counts as one word."""
+        lines = [line for row in self.rows for line in str(row[index]).splitlines()]
+        return max((cell_len(line[start:end]) for line in lines for start, end in unbreakable(line)), default=0)
+
+    def _stacked(self, shown: Sequence[int]) -> Iterator[Text]:
+        """For a table that cannot fit: the short cells of a row on one line, and its sentences below them."""
+        short = {index: self._longest(index, wrap_headings=False) for index in shown if not self.columns[index].wraps}
+
+        def line(cells: Sequence[str | Text]) -> Text:
+            text = Text(" ")
+            for index, width in short.items():
+                padding = " " * (width - cell_len(str(cells[index])))
+                cell = (padding, cells[index]) if self.columns[index].numeric else (cells[index], padding)
+                text.append_text(Text.assemble(*cell, "  "))
+            text.rstrip()
+            return text
+
+        yield line([Text(column.heading, "bold") for column in self.columns])
+        for row in self.rows:
+            yield line(row)
+            for cell in (row[index] for index in shown if index not in short):
+                yield from (Text.assemble("   ", part) for part in Text.assemble(cell).split() if part)
+
+    def _width(self, shown: Sequence[int], least: Sequence[int], *, wrap_headings: bool) -> int:
         def width(index: int) -> int:
-            cells = [self._heading(index, wrap_headings=wrap_headings), *(str(row[index]) for row in self.rows)]
-            longest = max(cell_len(line) for cell in cells for line in cell.splitlines() or [""])
-            return min(longest, _WRAPPED_WIDTH) if self.columns[index].wraps else longest
+            longest = self._longest(index, wrap_headings=wrap_headings)
+            return min(longest, max(least[index], _WRAPPED_WIDTH)) if self.columns[index].wraps else longest
 
         return sum(width(index) + 2 for index in shown) + 1  # padding and separator of each column; left margin
 

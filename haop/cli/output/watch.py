@@ -25,6 +25,7 @@ from haop.guard import process
 from haop.model.service import LogLine
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, one_line, size, sparkline
+from haop.model.wrapping import wrap
 from haop.monitoring.snapshot import Sampler, Snapshot
 from haop.operations.status import Assessment
 from haop.project import guard_hold
@@ -75,7 +76,7 @@ class Screen:
         if self._opened:
             left = OUT.height - sum(len(OUT.render_lines(part)) for part in parts) - _OTHER_LINES
             parts.append(Text(f"\nlog of {self._opened}", "bold"))
-            parts += map(_log_line, self._log(self._opened, max(left, 1)))
+            parts += _log_rows(self._log(self._opened, max(left, 1)))[-max(left, 1) :]
         keys = " · ".join(f"{number} {name}" for number, name in enumerate(self._names, start=1))
         order = "as in haop.toml" if self._sorted else "sorts by lag"
         return Group(*parts, Text(f"\nlog: {keys} · s {order} · q quits", "dim"))
@@ -142,10 +143,10 @@ def watch(cluster: "Cluster") -> None:
         sampler.close()
 
 
-def _log_line(line: LogLine) -> Text:
-    return Text(
-        f"{line.at.astimezone():%H:%M:%S} {line.level:7} {one_line(line.message)}", overflow="ellipsis", no_wrap=True
-    )
+def _log_rows(lines: Sequence[LogLine]) -> list[Text]:
+    """The entries as rows of the screen, so that the caller can count them."""
+    text = "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.level:7} {one_line(line.message)}" for line in lines)
+    return [*Text(wrap(text, OUT.width)).wrap(OUT, OUT.width, overflow="fold")]
 
 
 @contextmanager
