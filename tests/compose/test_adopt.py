@@ -101,7 +101,6 @@ def assert_down_keeps_data(haop: Haop, project: Path, container: str, volume: st
     assert found["Name"] == "no"
 
 
-@pytest.mark.core("compose")
 def test_adopt_compose_service_of_postgres_17(haop: Haop, folder: Path) -> None:
     """POSTGRES_USER with a password file, an init script, settings in three places, a second database."""
     name, port = f"adopt17-{os.getpid()}", support.free_ports(3)
