@@ -133,6 +133,7 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     if cluster.runtime.state(name).state is State.RUNNING:
         yield
         return
+    _refuse_move(cluster, name)
     render.write(cluster.project, cluster.stack())
     service = cluster.services()[name]
     cluster.runtime.create({name: service}, NO_PROGRESS.step)
@@ -141,6 +142,18 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
         yield
     finally:
         cluster.runtime.stop(name)
+
+
+def _refuse_move(cluster: Cluster, name: str) -> None:
+    """Creating a service on its new host removes it from the former one, and nothing would archive afterwards."""
+    if not cluster.project.spec.hosts:
+        return
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
+
+    assert isinstance(cluster.runtime, HostsRuntime)
+    if former := cluster.runtime.former_host(name):
+        problem = f"{name} still runs on {former}, but haop.toml puts it on {cluster.project.spec.host_of(name)}"
+        raise Refused(problem, hint=f"to move it: haop up; to read its backups, name {former} in haop.toml again")
 
 
 @contextmanager

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 
 from haop import catalogue
 from haop.errors import Refused
+from haop.model.wrapping import wrap
 
 FINDINGS_PAGE, ADOPTION_PAGE = "troubleshooting.md", "adopt-codes.md"
 STATUS, DOCTOR = "Found by haop status", "Found by haop doctor"
 _LINK = re.compile(r"\[([^\]]+)\]\(([^)\s]+)\)")
-_KEPT_SPACE = "\xa0"  # textwrap does not break a line there
 
 
 @dataclass(frozen=True)
@@ -24,7 +24,7 @@ class Explanation:
 
     def text(self, width: int) -> str:
         """The explanation in lines of that width. A command stays on one line, so that it can be copied."""
-        return "\n".join(_lines(self.markdown, self.page, width)).strip("\n").replace(_KEPT_SPACE, " ")
+        return "\n".join(_lines(self.markdown, self.page, width)).strip("\n")
 
 
 def explanations() -> list[Explanation]:
@@ -111,14 +111,7 @@ def _lines(markdown: str, page: str, width: int) -> Iterator[str]:
             else:
                 items = re.split(r"\n(?=- |\d+\. )", paragraph)
             for item in items:
-                bullet = re.match(r"(- |\d+\. )?", item)
-                yield from textwrap.wrap(
-                    _plain(item, page),
-                    width,
-                    subsequent_indent=" " * (bullet.end() if bullet else 0),
-                    break_long_words=False,
-                    break_on_hyphens=False,
-                )
+                yield wrap(_plain(item, page), width, hang=0)
 
 
 def _plain(markdown: str, page: str) -> str:
@@ -133,5 +126,4 @@ def _plain(markdown: str, page: str) -> str:
         command = f"`haop explain {target[1:]}`"
         return command if words == target[1:] else f"{words} ({command})"
 
-    text = _LINK.sub(link, " ".join(markdown.split())).replace("**", "")
-    return re.sub(r"`[^`]*`", lambda span: span[0].replace(" ", _KEPT_SPACE) if len(span[0]) < 50 else span[0], text)
+    return _LINK.sub(link, " ".join(markdown.split())).replace("**", "")

@@ -268,7 +268,7 @@ def test_restore_works_with_backups_on_a_standbys_host(
     support.await_health(plain)
 
 
-def test_restart_leaves_a_backup_service_with_a_new_host_to_up(site, tmp_path):
+def test_only_up_moves_the_backup_service_to_its_new_host(site, tmp_path):
     config, (first, second, _) = site.root / "haop.toml", site.machines
     before = config.read_text()
     tmp_path.chmod(0o755)
@@ -276,12 +276,14 @@ def test_restart_leaves_a_backup_service_with_a_new_host_to_up(site, tmp_path):
     site.haop("up", "--yes")
     config.write_text(config.read_text().replace(f'[]\nhost = "{first.name}"', f'[]\nhost = "{second.name}"'))
     site.haop("restart", support.standby_of(site.cluster))
+    listed = site.haop("backup", "list")
     after_restart = ["backup" in site.containers(machine) for machine in (first, second)]
     site.haop("up", "--yes")
     after_up = ["backup" in site.containers(machine) for machine in (first, second)]
     config.write_text(before)
     site.ok("up", "--yes", "--prune")
     assert (after_restart, after_up) == ([True, False], [False, True])
+    assert (listed.code, f"backup still runs on {first.name}" in listed.err) == (2, True)
 
 
 @pytest.mark.slow

@@ -179,6 +179,17 @@ class HostsRuntime(Runtime):
             self.admit()
         return outdated
 
+    def former_host(self, name: str) -> str | None:
+        """The host on which a sidecar still runs, although `haop.toml` gives it another one."""
+        found = list[str]()
+
+        def look(stack: HostStack) -> None:
+            if (container := stack.containers.inspect(name)) and container["State"]["Running"]:
+                found.append(stack.host.name)
+
+        on_each(self._stacks, look)
+        return next((host for host in found if host != self._spec.host_of(name)), None)
+
     def has_tunnel_users(self) -> bool:
         """Whether an endpoint runs that was created for tunnels; it needs them until it is replaced."""
         for name in filter(self._exists, (f"{PROXY}{host}" for host in self._stacks)):
