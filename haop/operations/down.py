@@ -8,7 +8,7 @@ from haop.errors import Refused
 from haop.model import external_files
 from haop.model.server import Role
 from haop.model.service import State
-from haop.project import guard_hold, intent, losses, moved, relation, replacement
+from haop.project import Project, guard_hold, intent, losses, moved, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Stage
 from haop.system.progress import Progress
@@ -56,6 +56,21 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
         if volumes:
             _forget_data(cluster)
     return tuple(order)
+
+
+def deletion_question(project: Project) -> str:
+    """What to ask before the data are deleted.
+
+    Raises:
+        Refused: `haop.toml` or `.env` cannot be used.
+    """
+    kept = ", ".join(project.spec.adopted.values())
+    if project.is_applied:  # this folder may be a copy, which is about to become another cluster
+        raise Refused("data are deleted only with a valid haop.toml and .env", hint="correct them, or: haop join")
+    exception = f", except the adopted volume {kept}" if kept else ""
+    if backups := [str(each.wal.parent) for each in project.spec.sidecars.values() if each.wal]:
+        exception += f"{' and' if exception else ', except'} the backups in {backups[0]}"
+    return f"Delete all data of cluster '{project.spec.name}'{exception}?"
 
 
 def stop_order(cluster: Cluster, nodes: Sequence[str], orphans: Sequence[str] = ()) -> list[str]:

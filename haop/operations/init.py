@@ -28,6 +28,10 @@ from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
 from haop.system.clock import SYSTEM_CLOCK
 
+ALLOW_REMARK = (
+    "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Protection:

@@ -1,0 +1,108 @@
+"""`haop adopt`, and the options that replace an adopted cluster's data: what is told and asked between the steps."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from shlex import quote
+
+from haop.adoption import adopt, afresh, put_back
+from haop.adoption.record import Adoption, Record
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.model.finding import Severity
+from haop.operations.status import Assessment
+from haop.system.dialogue import Operator, on_interrupt
+
+
+def is_complete(plan: Adoption | Record) -> bool:
+    return isinstance(plan, Record) and adopt.is_complete(plan)
+
+
+def container_name(plan: Adoption | Record) -> str:
+    return plan.container if isinstance(plan.container, str) else plan.container.name
+
+
+def run(root: Path, plan: Adoption | Record, passwords: Sequence[str], operator: Operator) -> None:
+    """Ask, then adopt, or complete an adoption.
+
+    Raises:
+        HaopError: the data are in the cluster, but the application cannot work.
+    """
+    edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
+    verb = "copy" if plan.dump else "use"
+    question = f"Stop {container_name(plan)}{edit} and {verb} its data for db1 of the cluster in {root}?"
+    if not isinstance(plan, Adoption) and plan.done and plan.override:
+        question = f"haop's lines are missing in {plan.override.file}. Write them again?"
+        if plan.dump:
+            operator.warn(f"what was written without them is in {plan.taken.volume}, and not in the cluster")
+    operator.confirm(question)
+    back = "haop adopt --undo" if plan.override else f"haop -C {quote(str(root))} adopt --undo"
+    ways_on = f"to go on, run the same command again; to remove what it has made: {back}"
+    with on_interrupt(operator.remark, lambda: ways_on):
+        assessment = adopt.execute(root, plan, operator, passwords)
+    _report(operator, assessment, "the data are in the cluster", "; to go back: haop adopt --undo")
+    start = "" if plan.override else f"cd {quote(str(root))} && "
+    operator.remark(f"adopted; next: {start}haop status, then haop drill failover")
+
+
+def replace_data(cluster: Cluster, action: str, named: str | None, operator: Operator, *, dry_run: bool) -> None:
+    """Do --afresh, --use-files or --discard-files; `named` is the container, if the command names one."""
+    if named and (state := Record.read(cluster.project.root)):
+        state.require_named(named)
+    replace = {"--afresh": _afresh, "--use-files": _use_files, "--discard-files": _discard_files}[action]
+    replace(cluster, operator, dry_run=dry_run)
+
+
+def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
+    state, service = afresh.plan(cluster)
+    operator.remark(
+        f"plan: delete all data of the service {service} (the cluster {cluster.project.spec.name}), and its added roles"
+    )
+    operator.remark("then create the database POSTGRES_DB, and run the service's init scripts")
+    if dry_run:
+        return
+    operator.confirm_name("This deletes the application's data.", cluster.project.spec.name)
+    _report(operator, afresh.execute(cluster, state, operator), "the database is new")
+    operator.remark("the database is new; start or restart your application")
+
+
+def _use_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
+    node = put_back.find(cluster, operator)
+    volume = cluster.project.spec.adopted[node]
+    operator.remark(f"plan: restore the cluster from the files in {volume}, and clone the other nodes from them")
+    operator.remark(
+        "what was written after they were copied is no longer in the database; another node keeps it in a folder"
+    )
+    if dry_run:
+        return
+    operator.confirm("Restore from these files?")
+    assessment, deletion = put_back.use(cluster, node, operator)
+    if deletion:
+        operator.remark(f"the data that the cluster had are kept; to delete them: {deletion}")
+    _report(operator, assessment, "the cluster has the data of these files")
+    operator.remark("the cluster has the data of these files")
+
+
+def _discard_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
+    node = put_back.find(cluster, operator)
+    operator.remark(
+        f"plan: delete the data in {cluster.project.spec.adopted[node]}, and go on with those of the other nodes"
+    )
+    if dry_run:
+        return
+    operator.confirm("Delete these files?")
+    _report(operator, put_back.discard(cluster, node, operator), "the files are deleted")
+    operator.remark("the files are deleted; the cluster goes on with its own data")
+
+
+def _report(operator: Operator, assessment: Assessment, done: str, way_back: str = "") -> None:
+    """Print the problems of the cluster.
+
+    Raises:
+        HaopError: the application cannot work.
+    """
+    failures = adopt.outages(assessment)[:1]
+    for finding in assessment.findings:
+        if finding.severity is not Severity.INFO and finding not in failures:
+            operator.warn(finding.message, finding.hint)
+    if failures:
+        raise HaopError(f"{done}, but {failures[0].message}", hint=f"{failures[0].hint}{way_back}")

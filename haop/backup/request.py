@@ -1,0 +1,59 @@
+"""`haop restore`, `copy`, `rebuild` and `up --from-backup`: their steps in order, with the questions between them."""
+
+from collections.abc import Callable
+
+from haop.backup import from_backup, restore
+from haop.backup.recovery import Recovery
+from haop.cluster import Cluster
+from haop.operations import placement, rejoin, up
+from haop.operations.status import Assessment
+from haop.project import differences, guard_hold, locks
+from haop.system.dialogue import Operator, on_interrupt
+
+
+def restore_cluster(cluster: Cluster, plan: restore.Plan, operator: Operator) -> tuple[Assessment, str | None]:
+    """Ask, then replace the data of the cluster. Also returns a line that says where the old data are."""
+    if not operator.assumes_yes:
+        operator.remark(f"{str(plan)[0].upper()}{str(plan)[1:]}.")
+        operator.confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
+    restoring = restore.ClusterRestore(cluster, plan)
+    with on_interrupt(operator.caution, lambda: restoring.interrupted):
+        return restoring.run(operator, operator.consent), restoring.old_data
+
+
+def up_from_backup(
+    cluster: Cluster,
+    request: from_backup.Request,
+    operator: Operator,
+    report: Callable[[Recovery], None],
+    *,
+    prune: bool,
+) -> tuple[Cluster, Assessment]:
+    """Restore the first node, `report` that, and start the cluster from it."""
+    cluster = placement.for_up(up.follow_changes(cluster, operator), operator)
+    recovery, origin = from_backup.begin(cluster, request, operator)
+    report(recovery)
+    assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)
+    if problem := origin.fetch_rest():
+        operator.warn(problem, "they are still there: haop backup list --offsite")
+    return cluster, assessment
+
+
+def start_copy(source: Cluster, cluster: Cluster, operator: Operator) -> Assessment:
+    """Say how a new copy differs from its source, and start it."""
+    operator.remark(f"the copy differs from {source.project.root}:")
+    for difference in differences.between(source.project, cluster.project, {}):
+        operator.remark(f"  {difference}")
+    with locks.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
+        return up.up(cluster, operator, lambda _: True)
+
+
+def plan_rebuild(cluster: Cluster, node: str, *, with_backup: bool) -> str:
+    return rejoin.plan_rebuild(cluster, node) + (f"; {restore.plan_seed(cluster)}" if with_backup else "")
+
+
+def rebuild(cluster: Cluster, node: str, operator: Operator, *, with_backup: bool) -> str:
+    """Clone a node again, from the newest backup if that is wanted; returns what was done."""
+    state = f"unless it is a standby again, {node} still has its old data: haop status"
+    with on_interrupt(operator.caution, lambda: state):
+        return rejoin.rebuild(cluster, node, operator, seed=restore.seed_standby if with_backup else None)
