@@ -39,7 +39,8 @@ Examples:
 _MODULES = {
     "init join render": "commands.setup",
     "adopt": "commands.adopt",
-    "up restart down status": "commands.cluster",
+    "up restart down": "commands.cluster",
+    "status": "commands.status",
     "check doctor": "commands.diagnostics",
     "metrics": "commands.monitoring",
     "switchover failover rejoin rebuild acknowledge": "commands.roles",

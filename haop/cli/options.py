@@ -1,8 +1,7 @@
-"""Shared by the commands: options, opening the project, confirmations, and repair after an interruption."""
+"""Shared by the commands: options, and opening the project."""
 
 import os
 import re
-import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
@@ -196,103 +195,3 @@ def folder(ctx: typer.Context) -> Path:
     if not exists:
         raise Refused(f"folder {path} does not exist")
     return path
-
-
-def confirm_name(question: str, name: str) -> None:
-    """Ask the operator to type a name, before a destructive change.
-
-    Raises:
-        Refused: the typed name differs, or there is no terminal.
-    """
-    if not sys.stdin.isatty():
-        raise Refused(f"{question} Cannot ask: standard input is not a terminal.", hint="to confirm: --yes")
-    typed = typer.prompt(f"{question}\nTo continue, type {name}", default="", show_default=False, err=True).strip()
-    if typed != name:
-        raise Refused(f"not confirmed: {typed!r} is not {name!r}; nothing was changed")
-
-
-def confirm(question: str, *, assume: bool) -> None:
-    """Ask the operator before a potentially destructive change.
-
-    Raises:
-        Refused: the answer was no, or there is no terminal.
-    """
-    if assume:
-        return
-    if not sys.stdin.isatty():
-        raise Refused(f"{question} Cannot ask: standard input is not a terminal.", hint="to confirm: --yes")
-    if not typer.confirm(question, err=True):
-        raise Refused("not confirmed")
-
-
-def confirm_in_person(question: str) -> None:
-    """Ask for a confirmation that needs the operator's own knowledge; no option, not even --yes, skips it.
-
-    Raises:
-        Refused: the answer was no, or there is no terminal.
-    """
-    if not sys.stdin.isatty():
-        raise Refused(question, hint="repeat it in a terminal: this needs a person's answer")
-    confirm(question, assume=False)
-
-
-def confirm_repair(cluster: "Cluster") -> None:
-    """Ask before `haop up` repairs an interrupted command; without a terminal, the repair runs unasked.
-
-    Raises:
-        Refused: the answer was no.
-    """
-    from haop.project import intent
-
-    if (record := intent.read(cluster.project)) and sys.stdin.isatty():
-        confirm(f"Interrupted: {record.summary}. Repair it first?", assume=False)
-
-
-def repair_if_interrupted(cluster: "Cluster", *, assume: bool) -> None:
-    """Repair an interrupted command, after confirmation; for commands that need a healthy cluster.
-
-    Raises:
-        Refused: the answer was no, or there is no terminal.
-    """
-    from haop.project import intent
-
-    if not (record := intent.read(cluster.project)):
-        return
-    question = f"Interrupted: {record.summary}. Repair it first?"
-    if not assume and not sys.stdin.isatty():
-        raise Refused(
-            f"{question} Cannot ask: standard input is not a terminal.", hint=f"{record.remedy}, or --yes to do both"
-        )
-    confirm(question, assume=assume)
-    repair(cluster)
-
-
-def repair(cluster: "Cluster") -> str:
-    """Repair the cluster; returns the primary's name."""
-    from haop.cli.output.console import Steps
-    from haop.operations.up import up
-    from haop.project import intent
-    from haop.project.audit import audited
-
-    record = intent.read(cluster.project)
-    with audited(cluster.project, "drill heal", node=record.node if record else None) as outcome:
-        primary = up(cluster, Steps(), declarations=False).status.primary
-        name = primary.name if primary else "no node"
-        outcome.detail = f"{record.summary if record else 'nothing'}; {name} is primary"
-    return name
-
-
-def warn_of_variables(project: "Project") -> None:
-    """Warn of `${NAME}` in `.env`, before a command makes that text a password or sends a message to it."""
-    from haop.cli.output.console import warn
-
-    for finding in project.unexpanded_variables():
-        warn(finding.message, finding.hint)
-
-
-def warn_if_interrupted(cluster: "Cluster") -> None:
-    """Warn of an unrepaired interruption, with -q too: the operator must not leave a broken cluster unknowingly."""
-    from haop.project import intent
-
-    if record := intent.read(cluster.project):
-        typer.secho(f"\ninterrupted: {record.summary}; repair the cluster: {record.remedy}", fg="yellow", err=True)

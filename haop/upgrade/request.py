@@ -1,13 +1,13 @@
 """`haop upgrade`: which work its options mean, given the upgrade that was begun; and what the operator must confirm."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
 
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations.status import Assessment
 from haop.project import load, replacement
+from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.upgrade import configuration, major, minor, record, rehearsal
 from haop.upgrade.conversion import Target
@@ -45,19 +45,6 @@ class Request:
     @property
     def names_programs(self) -> bool:
         return bool(self.image or self.bindir)
-
-
-class Operator(Protocol):
-    """Whoever runs the command."""
-
-    def tell(self, lines: Iterable[str]) -> None:
-        """Show a plan, before a question."""
-
-    def confirm(self, question: str, *, only_possible: bool = False) -> None:
-        """Raise `Refused` unless the answer is yes; with `only_possible`, only if nobody could be asked."""
-
-    def agrees(self, question: str) -> bool:
-        """The answer to a question whose default is yes."""
 
 
 @dataclass(frozen=True, slots=True)

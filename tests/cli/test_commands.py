@@ -21,9 +21,8 @@ import pytest
 import typer.main
 
 import haop as package
-from haop.cli import options as healing
 from haop.cli.app import app
-from haop.cli.commands.cluster import consent
+from haop.cli.dialogue import Terminal, warning_if_interrupted
 from haop.cluster import Cluster
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
@@ -444,13 +443,13 @@ def test_quiet_still_shows_confirmations_and_reminders(
     monkeypatch.setattr("haop.cli.output.console.ERR.quiet", True)
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
     monkeypatch.setattr("typer.confirm", lambda *_, **__: False)
-    assert not consent(yes=False)(["remove db3"])
+    assert not Terminal().consent(["remove db3"])
     assert "remove db3" in capsys.readouterr().err
-    assert consent(yes=True)(["remove db3"])
+    assert Terminal(assumes_yes=True).consent(["remove db3"])
     assert "remove db3" not in capsys.readouterr().err, "--yes skips the prompt"
     cluster = support.make_project(folder / "quiet")
-    intent.begin(cluster.project, "switchover", "db1")
-    healing.warn_if_interrupted(cluster)
+    with warning_if_interrupted(cluster.project):
+        intent.begin(cluster.project, "switchover", "db1")
     assert "haop up" in capsys.readouterr().err
 
 

@@ -2,18 +2,16 @@
 
 import sys
 from pathlib import Path
-from shlex import quote
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 import typer
 
-from haop.cli.commands import adopted_data, protection_options
+from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption
-from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, confirm, folder, open_cluster
+from haop.cli.dialogue import Terminal
+from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder, open_cluster
+from haop.cli.output import Result, show
 from haop.errors import Refused
-
-if TYPE_CHECKING:
-    from haop.adoption.record import Adoption, Record
 
 _NODES = 2
 
@@ -95,14 +93,14 @@ def adopt(
         if undo:
             _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
         else:
-            adopted_data.run(ctx, chosen[0], container, dry_run=dry_run, yes=yes, as_json=as_json)
+            _replace_data(ctx, chosen[0], container, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     if not container:
         raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
-    from haop.adoption import adopt as operation
     from haop.adoption import plan as planning
+    from haop.adoption import request
     from haop.adoption.record import Adoption
-    from haop.cli.output.console import ERR, OUT, Steps, print_json, warn
+    from haop.cli.output import adopt as results
 
     become_owner((folder(ctx) / (directory or "")).resolve())
     may_ask = not (yes or dry_run or as_json)
@@ -118,36 +116,15 @@ def adopt(
         stop_with_stack=stop_with_stack,
         ask_to_stop_with_stack=lambda: may_ask and _ask_to_stop_with_stack(),
     )
-    root, plan = planning.plan(container, folder(ctx), directory, options, Steps())
+    root, plan = planning.plan(container, folder(ctx), directory, options, Terminal())
     if isinstance(plan, Adoption):
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask)
         plan = planning.with_protection(plan, protection)
-    if not as_json:
-        for line in _plan_lines(plan) if isinstance(plan, Adoption) else _resume_lines(plan):
-            OUT.print(line, soft_wrap=True)
-    finished = not isinstance(plan, Adoption) and operation.is_complete(plan)
-    if not (dry_run or finished):
-        edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
-        question = (
-            f"Stop {_name(plan)}{edit} and {'copy' if plan.dump else 'use'} its data for db1 of the cluster in {root}?"
-        )
-        if not isinstance(plan, Adoption) and plan.done and plan.override:
-            question = f"haop's lines are missing in {plan.override.file}. Write them again?"
-            if plan.dump:
-                warn(f"what was written without them is in {plan.taken.volume}, and not in the cluster", None)
-        confirm(question, assume=yes)
-        try:
-            assessment = operation.execute(root, plan, Steps(), passwords)
-        except KeyboardInterrupt:
-            back = "haop adopt --undo" if plan.override else f"haop -C {quote(str(root))} adopt --undo"
-            ERR.print(f"\nto go on, run the same command again; to remove what it has made: {back}", soft_wrap=True)
-            raise
-        adopted_data.report(assessment, "the data are in the cluster", "; to go back: haop adopt --undo")
-        finished = True
-        start = "" if plan.override else f"cd {quote(str(root))} && "
-        ERR.print(f"adopted; next: {start}haop status, then haop drill failover", soft_wrap=True)
-    if as_json:
-        print_json(_document(root, plan, done=finished))
+    show(results.planned(plan), as_json)
+    is_done = request.is_complete(plan)
+    if not (dry_run or is_done):
+        request.run(root, plan, passwords, Terminal(yes))
+    show(results.adopted(root, plan, done=is_done or not dry_run), as_json)
 
 
 def _require_alone(actions: list[str], *, has_settings: bool) -> None:
@@ -174,143 +151,27 @@ def _ask_to_stop_with_stack() -> bool:
 
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop.adoption import undo
-    from haop.cli.output.console import ERR, OUT, Steps, print_json
+    from haop.cli.output import adopt as results
 
-    cluster = open_cluster(ctx, changing=None if dry_run else "adopt --undo")
-    record, root, spec = undo.plan(cluster), cluster.project.root, cluster.project.spec
+    cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
+    record, root, name = undo.plan(cluster), cluster.project.root, cluster.project.spec.name
     if container:
         record.require_named(container)
-    start = f"start {record.container}"
-    if record.override:
-        start = f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"
-    lost, roles = undo.lost_writes(cluster, record), "" if record.dump else "drop haop's roles, "
-    deleted = [
-        *(node.name for node in spec.nodes if not node.volume),
-        *(name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data),
-    ]
-    steps = (
-        "make db1 the primary, stop the cluster",
-        *([] if record.dump else [f"move the data back within {record.taken.volume}"]),
-        start,
-        f"once it answers, {roles}delete the cluster's other volumes: {', '.join(deleted)}"
-        + ("; no more backups are taken" if "backup" in spec.sidecars else ""),
-        f"rename the folder {root.name}",
-    )
-    if not as_json:
-        for line in ("steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1)), ""):
-            OUT.print(line, soft_wrap=True)
-        if lost:
-            OUT.print(f"{record.container} will not have {lost}", soft_wrap=True)
-            OUT.print(f"the cluster's data stay in the volume {spec.adopted.get('db1', 'of db1')}\n", soft_wrap=True)
+    lost = undo.lost_writes(cluster, record)
+    show(results.undo_plan(cluster.project, record, lost), as_json)
     if not dry_run:
         losing = ", and lose these writes" if lost else ""
-        confirm(f"Replace the cluster '{spec.name}' by the single container {record.container}{losing}?", assume=yes)
-        root = undo.execute(cluster, record, Steps(), lost)
-        ERR.print(f"{record.container} runs alone again; the cluster's files are in {root}", soft_wrap=True)
-    if as_json:
-        print_json(
-            {
-                "schema": "haop.adopt.undo/1",
-                "container": record.container,
-                "folder": str(root),
-                "done": not dry_run,
-                "lost": lost,
-            }
-        )
+        terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")
+        root = undo.execute(cluster, record, terminal, lost)
+        terminal.remark(f"{record.container} runs alone again; the cluster's files are in {root}")
+    show(results.undone(root, record, lost, done=not dry_run), as_json)
 
 
-def _name(plan: "Adoption | Record") -> str:
-    return plan.container if isinstance(plan.container, str) else plan.container.name
+def _replace_data(
+    ctx: typer.Context, action: str, named: str | None, *, dry_run: bool, yes: bool, as_json: bool
+) -> None:
+    from haop.adoption.request import replace_data
 
-
-def _plan_lines(plan: "Adoption") -> list[str]:
-    """The plan as text."""
-    from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
-    from haop.model.config.spec import node_image
-    from haop.model.text import elapsed_seconds
-
-    old, spec, taken, override = plan.container, plan.spec, plan.taken, plan.override
-    storage = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
-    move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
-    outage, data = "some seconds", f"reuse {storage} for db1 ({move} {taken.after}; nothing is copied)"
-    if plan.dump:
-        outage = f"about {elapsed_seconds(plan.dump.outage_seconds)}, as rehearsed"
-        data = f"restore a dump into the new volume {spec.adopted['db1']}, compare the rows; {storage} is only read"
-    accounts = ", ".join(account.name for account in plan.accounts)
-    nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
-    lines = [
-        f"{old.name}: PostgreSQL {old.version}, image {old.image}, {storage}",
-        f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}",
-        *([f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"] if plan.dump else []),
-        "",
-        "steps:",
-        "  1. create images and containers, rehearse with a throwaway node, create haop's roles"
-        + (f"; set the passwords of .env for: {accounts}" if accounts else ""),
-        f"  2. stop {old.name}: the database is unavailable for {outage}"
-        + ("" if override else f"; {_restart_policy(old.restart)}the container is kept"),
-        f"  3. {data}",
-        "  4. start db1"
-        + (f"; the service {override.service} becomes an endpoint that leads to it" if override else "")
-        + f"; connect as {spec.owner}, and undo the adoption if that fails" * bool(override or not plan.dump),
-        f"  5. clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
-    ]
-    if override:
-        file = Path(override.file).name
-        how = f"new file {file}" if not override.copy else f"appended to {file} (a copy stays in {override.copy})"
-        lines += ["", f"{how}:", *(f"  + {line}" for line in override.text.splitlines())]
-    if own := [f"{key} = {value}" for key, value in shown_settings(spec).items() if PLAIN_DEFAULTS.get(key) != value]:
-        carried = ", ".join(own)
-        lines += ["", f"settings kept: {carried}"]
-    if plan.remarks:
-        lines += ["", "notes:"]
-        lines += [f"  - {r.code}: {r.message}" + (f"\n      {r.hint}" if r.hint else "") for r in plan.remarks]
-    return [*lines, "", _way_back(plan), ""]
-
-
-def _way_back(plan: "Adoption | Record") -> str:
-    return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: haop adopt --undo"
-
-
-def _restart_policy(before: str) -> str:
-    return "" if before == "no" else f"set its restart policy to no (now {before}); "
-
-
-def _resume_lines(plan: "Record") -> list[str]:
-    state = "is already adopted" if plan.done else "is partly adopted: an earlier run was interrupted"
-    return [f"{plan.container} {state}", _way_back(plan), ""]
-
-
-def _document(root: Path, plan: "Adoption | Record", *, done: bool) -> dict[str, Any]:
-    """The plan as JSON, without secrets."""
-    from dataclasses import asdict
-
-    from haop.adoption.record import Adoption
-    from haop.adoption.rules import shown_settings
-
-    document: dict[str, Any] = {
-        "schema": "haop.adopt/1",
-        "container": _name(plan),
-        "folder": str(root),
-        "done": done,
-        "volume": asdict(plan.taken),
-        "undo": plan.undo,
-        "override": {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
-        if plan.override
-        else None,
-        "dump": {"from": plan.dump.version, "outage_seconds": plan.dump.outage_seconds} if plan.dump else None,
-    }
-    if isinstance(plan, Adoption):
-        spec = plan.spec
-        document |= {
-            "image": plan.container.image,
-            "postgres": spec.postgres,
-            "cluster": spec.name,
-            "database": spec.database,
-            "owner": spec.owner,
-            "nodes": [{"name": node.name, "port": node.port} for node in spec.nodes],
-            "stop_with_stack": spec.stops_with_stack,
-            "parameters": shown_settings(spec),
-            "passwords": [account.name for account in plan.accounts],
-            "remarks": [asdict(remark) for remark in plan.remarks],
-        }
-    return document
+    replace_data(open_cluster(ctx, changing=f"adopt {action}"), action, named, Terminal(yes), dry_run=dry_run)
+    document = {"schema": "haop.adopt.data/1", "action": action.removeprefix("--"), "done": not dry_run}
+    show(Result(document=document), as_json)

@@ -2,33 +2,19 @@
 
 import os
 import pwd
-import re
-import select
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 from typer.core import TyperCommand
 
 from haop.cli.options import JsonOption, node_argument, open_cluster
+from haop.cli.output import show
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from haop.cli.psql_arguments import PsqlArguments
     from haop.cluster import Cluster
-    from haop.connect.formats import Target
 
 _PSQL_OPTIONS = "haop.psql_options"
-# psql shows no SQLSTATE, so this matches the messages of insufficient_privilege; only a hint depends on it.
-_DENIED = re.compile(rb"(?:ERROR|FATAL): +(?:42501: )?(?:permission denied|must be |must have )|no password supplied")
-
-_OVERLAP = 200  # a message may be split across two reads
 
 
 class PassThroughCommand(TyperCommand):
@@ -110,41 +96,21 @@ def psql(
       haop psql -d wiki -U reports
       haop psql < changes.sql
     """
-    from haop.connect import psql as operation
-    from haop.model.settings import SUPERUSER
+    from haop.cli import psql_session
+    from haop.connect import login
 
-    cluster = _open_as_same_user(ctx)
-    spec, given = cluster.project.spec, ctx.meta[_PSQL_OPTIONS]
-    names = {"postgres", *(each.name for each in spec.all_databases)}
-    if node in names - {each.name for each in spec.nodes} and not database:  # psql DBNAME
-        node, database = None, node
-    if sum((node is not None, primary, standby)) > 1:
-        raise Refused("give only one of: a node, --primary, --standby")
-    if superuser and username not in {None, SUPERUSER}:
-        raise Refused(f"--superuser is the role {SUPERUSER}, not {username}", hint="omit --superuser or -U")
-    role = operation.NodeRole.STANDBY if standby else operation.NodeRole.PRIMARY
-    chosen = cluster.require_node(node) if node else operation.choose(cluster, role)
-    default_database, user = spec.database_and_role(database, username)
-    # With --list, psql would connect to the database postgres, which is closed to the owner.
-    if given.has("-l", "--list") or default_database != spec.database:
-        database = default_database
-    if user in spec.roles and not (superuser or spec.compatibility.psql_superuser):
-        username = user
-    as_superuser = superuser or username == SUPERUSER
-    if username == SUPERUSER:  # haop may log in as a superuser of its own, which takes that role
-        username = None
-    if not cluster.runtime.psql():
-        _bring_file_into_container(given)
-    login = [f"--{name}={value}" for name, value in (("dbname", database), ("username", username)) if value]
-    run = partial(operation.psql, cluster, chosen, [*login, *given.for_psql()])
-    if spec.compatibility.psql_superuser:
-        operation.require_safe_public(cluster, chosen)
-        code = run(superuser=True)
-    elif as_superuser:
-        code = _psql_as_superuser(run)
-    else:
-        code = _psql_as_role(run, f"haop psql connects as {user}; {_rights_hint(cluster, user, default_database)}")
-    if code:
+    cluster, given = _open_as_same_user(ctx), ctx.meta[_PSQL_OPTIONS]
+    chosen = login.choose(
+        cluster,
+        node,
+        database,
+        username,
+        primary=primary,
+        standby=standby,
+        superuser=superuser,
+        lists=given.has("-l", "--list"),
+    )
+    if psql_session.run(cluster, chosen, given):
         raise typer.Exit(1)
 
 
@@ -217,7 +183,7 @@ def dsn(
       psql "$(haop dsn)"
       (set -a; eval "$(haop dsn --read --format env --show-password)"; pg_dump > shop.sql)
     """
-    from haop.cli.output.console import ERR, print_json
+    from haop.cli.output.dsn import result
     from haop.connect import formats
     from haop.connect.dsn import ROUTES, chosen, for_remote_client
 
@@ -231,85 +197,9 @@ def dsn(
     else:
         target, certificate = for_remote_client(cluster, target, script)
         text = formats.script(formats.FORMATS[form](target), script, certificate)
-    if as_json:
-        print_json(
-            {
-                "schema": "haop.dsn/1",
-                "format": form,
-                "dsn": text,
-                "user": target.user,
-                "database": target.database,
-                "hosts": [{"host": host.host, "port": host.port} for host in target.hosts],
-                "read": read,
-                "from": origin,
-                "root_certificate": target.ca,
-                "password": target.password,
-            }
-        )
-        return
-    typer.echo(text)
-    remarks = (*_login_remarks(cluster, target, of[0]), *_dsn_remarks(target, form, origin))
-    for remark in (*remarks, *(_script_remarks(cluster, target) if script else ())):
-        ERR.print(remark, style="dim", soft_wrap=True)
-
-
-def _bring_file_into_container(given: "PsqlArguments") -> None:
-    """A container does not see this machine's files, so the file of -f becomes standard input."""
-    files = [(name, path) for name, path in given.options if name in {"-f", "--file"} and path]
-    if len(files) > 1 or given.has("-o", "--output", "-L", "--log-file"):
-        raise Refused(
-            "this machine has no psql, and the one in the node's container cannot use these files",
-            hint="redirect instead: cat a.sql b.sql | haop psql > result.txt",
-        )
-    for name, path in files:
-        if path != "-":
-            try:
-                with Path(path).open("rb") as file:
-                    os.dup2(file.fileno(), 0)
-            except OSError as error:
-                raise Refused(f"cannot read {path}: {error.strerror}") from error
-            given.options[given.options.index((name, path))] = (name, "-")
-
-
-def _psql_as_superuser(run: "Callable[..., int]") -> int:
-    from haop.cli.output.console import ERR
-
-    remark = "as superuser, write table names with their schema: public.orders, \\dt public.*"
-    if ERR.is_terminal:
-        ERR.print(remark, style="dim")
-    if (code := run(superuser=True)) and not ERR.is_terminal:
-        ERR.print(remark)
-    return code
-
-
-def _rights_hint(cluster: "Cluster", role: str, database: str) -> str:
-    """What to do if the server refuses that role something."""
-    from haop.model.config.sections import PSQL_SETTING
-
-    spec = cluster.project.spec
-    if role == spec.owner:
-        return f"if permission is denied, add --superuser, or for existing scripts set {PSQL_SETTING}"
-    if role not in spec.roles:
-        return f"haop has only the passwords of {', '.join((spec.owner, *spec.roles))}"
-    if role not in cluster.accounts.known_passwords:
-        return f"write {spec.password_key(role)} into .env, then: haop up"
-    return f'it has only the rights that you grant, such as: GRANT CONNECT ON DATABASE "{database}" TO "{role}"'
-
-
-def _psql_as_role(run: "Callable[..., int]", hint: str) -> int:
-    """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors exits with 0."""
-    from haop.cli.output.console import ERR
-
-    if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
-        code = run(superuser=False)
-        may_lack_rights = bool(code)
-    else:
-        with _watch_stderr(_DENIED) as denied:
-            code = run(superuser=False)
-        may_lack_rights = denied.is_set()
-    if may_lack_rights:
-        ERR.print(f"hint:  {hint}", markup=False, soft_wrap=True)
-    return code
+    show(
+        result(cluster, target, text, form=form, origin=origin, read=read, database=of[0], script=bool(script)), as_json
+    )
 
 
 def _open_as_same_user(ctx: typer.Context) -> "Cluster":
@@ -320,77 +210,3 @@ def _open_as_same_user(ctx: typer.Context) -> "Cluster":
         user = pwd.getpwuid(os.geteuid()).pw_name
         raise Refused(f"root cannot open psql in a project of {user}", hint=f"sudo -u {user} haop psql")
     return cluster
-
-
-def _script_remarks(cluster: "Cluster", target: "Target") -> "Iterator[str]":
-    hosts = cluster.project.spec.hosts
-    if (host := target.hosts[0].host).startswith("127."):
-        yield f"{host} works only on a machine of the cluster; for others, set listen and allow under [endpoint]"
-    elif not target.direct:
-        yield "that machine's address must be in allow under [endpoint] in haop.toml"
-        if hosts and len(hosts.machines) > 1:
-            others = ", ".join(each.address for each in hosts.machines[1:])
-            yield f"this address is lost with its host; {others} also work"
-    elif hosts and hosts.allow is not None:
-        yield "unless that machine is a host, its address must be in allow under [patroni] in haop.toml"
-
-
-def _login_remarks(cluster: "Cluster", target: "Target", database: str) -> "Iterator[str]":
-    spec, role = cluster.project.spec, target.user
-    if target.password is None:
-        yield f"the password is {spec.password_key(role)} in .env; to include it: --show-password"
-    if spec.database_and_role(database, None)[1] != role:
-        yield f'{role} does not own {database}, so it needs: GRANT CONNECT ON DATABASE "{database}" TO "{role}"'
-
-
-def _dsn_remarks(target: "Target", form: str, origin: str) -> "Iterator[str]":
-    from haop.connect.formats import remarks
-
-    yield from remarks(target, form)
-    if target.ca and origin == "network":
-        yield f"haop's services have the certificate at {target.ca}; in other containers, mount .haop/tls/ca.crt there"
-
-
-@contextmanager
-def _watch_stderr(pattern: re.Pattern[bytes]) -> Iterator[threading.Event]:
-    """Yields an event that is set, after the block, if the pattern was written to standard error.
-
-    Standard output is redirected too if it goes to the same file or pipe, so that both keep their order.
-    """
-    matched, finished = threading.Event(), threading.Event()
-    descriptors = (1, 2) if os.path.sameopenfile(1, 2) and not os.isatty(1) else (2,)
-    original, (source, sink) = os.dup(2), os.pipe()
-    copying = threading.Thread(target=_copy, args=(source, original, pattern, matched, finished), daemon=True)
-    copying.start()
-    for descriptor in descriptors:
-        os.dup2(sink, descriptor)
-    os.close(sink)
-    try:
-        yield matched
-    finally:
-        for descriptor in descriptors:
-            os.dup2(original, descriptor)
-        finished.set()
-        copying.join()
-        os.close(original)
-
-
-def _copy(
-    source: int, target: int, pattern: re.Pattern[bytes], matched: threading.Event, finished: threading.Event
-) -> None:
-    """Copy the pipe to `target`. If its reader exits, close the pipe, so the writer gets SIGPIPE as without haop."""
-    recent = b""
-    with suppress(OSError), os.fdopen(source, "rb", buffering=0) as pipe:
-        while True:
-            was_finished = finished.is_set()
-            if not select.select([pipe], [], [], 0.1)[0]:
-                if was_finished:  # a process in the background keeps the pipe open
-                    return
-                continue
-            if not (data := pipe.read(2**16)):
-                return
-            recent = recent[-_OVERLAP:] + data
-            if pattern.search(recent):
-                matched.set()
-            while data:
-                data = data[os.write(target, data) :]

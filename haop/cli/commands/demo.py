@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from haop.cli.dialogue import Terminal
+from haop.cli.options import open_cluster
+from haop.cli.output import Result, show, styled
 from haop.errors import Degraded, Refused
 from haop.model.config.deployment import DEPLOYMENTS
 
@@ -45,7 +48,7 @@ def demo(
       haop demo --web
       haop demo --runtime compose
     """
-    from haop.cli.commands import cluster, logs, setup
+    from haop.cli.commands import cluster, logs, setup, status
     from haop.cli.drill import commands
 
     start_step = partial(_start_step, ctx)
@@ -62,7 +65,7 @@ def demo(
             with (step := start_step("up")):
                 cluster.up(step, yes=True)  # a temporary cluster gets no offer to start at boot
             with (step := start_step("status")):
-                cluster.status(step)
+                status.status(step)
             with _application(ctx, cleanup.insert, keep=keep) if web else nullcontext():
                 with (step := start_step("drill failover --yes")):
                     try:
@@ -78,12 +81,11 @@ def demo(
 def _finish(start_step: Callable[[str], typer.Context], folder: Path, page: Path | None, cleanup: list[str]) -> None:
     """Print the path of the drill's page. Remove the cluster; if it is kept, print how to remove it."""
     from haop.cli.commands import cluster
-    from haop.cli.output.console import OUT
 
     if page:
-        OUT.print(f"\nthe drill's page, for a browser: {page}", soft_wrap=True)
+        show(f"\nthe drill's page, for a browser: {page}")
     if cleanup:
-        OUT.print(f"\nthe cluster is running in {folder}; to remove it: {'; '.join(cleanup)}", soft_wrap=True)
+        show(f"\nthe cluster is running in {folder}; to remove it: {'; '.join(cleanup)}")
         return
     with (step := start_step("down --volumes --yes")):
         cluster.down(step, volumes=True, yes=True)
@@ -103,9 +105,7 @@ def _save_page(folder: Path) -> Path | None:
 
 
 def _start_step(ctx: typer.Context, command: str) -> typer.Context:
-    from haop.cli.output.console import OUT
-
-    OUT.print(f"\n$ haop {command}", style="bold")
+    show(Result([styled(f"\n$ haop {command}", "bold")]))
     return typer.Context(ctx.command, parent=ctx)  # the command's locks are released with its context
 
 
@@ -123,17 +123,15 @@ def _require_web(runtime: str) -> None:
 @contextmanager
 def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *, keep: bool) -> Iterator[None]:
     """Run the application; with `keep` it stays running, and `add_cleanup` gets the command that stops it."""
-    from haop.cli.options import open_cluster
-    from haop.cli.output.console import OUT, Steps
     from haop.web import demo as demo_web
 
-    cluster, steps = open_cluster(ctx), Steps()
-    OUT.print("\nthe application", style="bold")
+    cluster, steps = open_cluster(ctx), Terminal()
+    show(Result([styled("\nthe application", "bold")]))
     with steps.step("create tables and items"):
         demo_web.prepare(cluster)
     with steps.step("start the application"):
         site = demo_web.start(cluster)
-    OUT.print(f"{site.url}live/ shows which node answers each query")
+    show(f"{site.url}live/ shows which node answers each query")
     try:
         with demo_web.requesting_pages(site) as pages:
             yield
@@ -148,9 +146,7 @@ def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *,
 
 
 def _print_summary(pages: "Pages") -> None:
-    from haop.cli.output.console import OUT
-
-    OUT.print(
+    show(
         f"\n{pages.requested} page requests during the drill; {pages.failed} failed, the slowest took "
         f"{pages.slowest_seconds:.2f} s"
     )

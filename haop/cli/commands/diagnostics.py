@@ -1,21 +1,13 @@
 """check, doctor: verify replication; find problems, explain them, and fix the safe ones."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from haop.cli.json_output import error_keys
+from haop.cli.dialogue import Terminal
 from haop.cli.options import JsonOption, YesOption, load_project, open_cluster
+from haop.cli.output import Result, show, styled
 from haop.errors import HaopError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from haop.check.results import CheckReport
-    from haop.doctor.examination import Examination, FixResult
-    from haop.doctor.fixes import Fix
-    from haop.model.config.spec import ClusterSpec
-    from haop.project import Project
 
 
 def register(app: typer.Typer) -> None:
@@ -79,20 +71,16 @@ def check(
       haop check --contents --json | jq '.checks[] | select(.outcome != "ok")'
     """
     from haop.check.run import check as operation
-    from haop.cli.output import check as check_table
-    from haop.cli.output import console
-    from haop.cli.output.console import Steps
+    from haop.cli.output.check import failure, result
     from haop.operations.status import observe
 
     cluster = open_cluster(ctx)
     try:
-        checked = operation(cluster, Steps(), contents=contents, url=url, database=database, role=username)
-        _show(cluster.project.spec, checked, as_json=as_json)
+        checked = operation(cluster, Terminal(), contents=contents, url=url, database=database, role=username)
     except HaopError as error:
-        if as_json:
-            document = check_table.no_primary_document(cluster.project.spec, observe(cluster))
-            console.print_json(document | error_keys(error.message, error.hint, error.exit_code))
+        show(failure(cluster.project.spec, error, lambda: observe(cluster)), as_json)
         raise
+    show(result(cluster.project.spec, checked), as_json)
 
 
 def doctor(
@@ -135,59 +123,20 @@ def doctor(
       haop doctor --fix --yes
       haop doctor --json | jq '.checks[] | select(.outcome == "found")'
     """
-    from haop.cli.output import doctor as doctor_report
-    from haop.cli.output.console import OUT, print_json
-    from haop.doctor.examination import examine
+    from haop.cli.output.doctor import fix_line, result
+    from haop.doctor.examination import apply_fixes, examine
     from haop.project import locks, unfinished
 
     project = load_project(ctx)
     unfinished.require_allowed(project, "doctor")
-    if fix:  # before the examination: another haop command could be changing what is examined
-        ctx.with_resource(locks.held(project, "doctor --fix"))
-    examination = examine(project)
-    examination, done = _fix(project, examination, assume=yes) if fix else (examination, ())
-    if as_json:
-        print_json(doctor_report.document(examination, done))
-    else:
-        OUT.print(doctor_report.report(examination))
-        for text in doctor_report.firewall(examination):
-            typer.echo(text)
-    raise typer.Exit(doctor_report.exit_code(examination))
-
-
-def _show(spec: "ClusterSpec", checked: "CheckReport", *, as_json: bool) -> None:
-    """Print the result; exit with its code."""
-    from haop.check.results import Outcome
-    from haop.cli.output import check as check_table
-    from haop.cli.output import console
-
-    if as_json:
-        console.print_json(check_table.check_document(spec, checked))
-    else:
-        console.OUT.print(check_table.check(spec, checked))
-    if code := {Outcome.DIFFERENT: 3, Outcome.NOT_COMPARED: 5}.get(checked.outcome):
-        raise typer.Exit(code)
-
-
-def _fix(project: "Project", before: "Examination", *, assume: bool) -> "tuple[Examination, Sequence[FixResult]]":
-    """Apply the safe fixes and print each; returns a new examination, and the fixes."""
-    from haop.cli.output import doctor as doctor_report
-    from haop.cli.output.console import ERR
-    from haop.doctor.examination import apply_fixes
-
-    def report(treated: "FixResult") -> None:
-        ERR.print(doctor_report.fix_line(treated), soft_wrap=True)
-
-    return apply_fixes(project, before, confirm=_consent(assume=assume), report=report)
-
-
-def _consent(*, assume: bool) -> "Callable[[Fix], bool]":
-    """Decides whether a fix is applied: a fix with a question needs --yes, or a yes on a terminal."""
-    import sys
-
-    def is_allowed(fix: "Fix") -> bool:
-        if not fix.question or assume:
-            return True
-        return sys.stdin.isatty() and typer.confirm(fix.question, err=True)
-
-    return is_allowed
+    if not fix:
+        show(result(examine(project), ()), as_json)
+        return
+    ctx.with_resource(locks.held(project, "doctor --fix"))  # another command could be changing what is examined
+    examination, done = apply_fixes(
+        project,
+        examine(project),
+        confirm=lambda each: not each.question or Terminal(yes).allows(each.question),
+        report=lambda each: show(Result([styled(fix_line(each), err=True)])),
+    )
+    show(result(examination, done), as_json)

@@ -1,6 +1,7 @@
 """logs, events: server logs and the audit trail."""
 
 import re
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
@@ -55,30 +56,14 @@ def logs(
       haop logs -f --tail 20 db1
       haop logs --since 2h --until 1h
     """
-    from haop.cli.output import console
-    from haop.operations.logs import collapse_repeats, merged
+    from haop.cli.output.logs import show_logs
+    from haop.operations.logs import merged
 
     cluster = open_cluster(ctx)
     start, end = _period(since, until)
-    last = _count(tail)
-    if follow:
-        console.start_following()
-    colours = _colours([n.name for n in cluster.project.spec.nodes])
-    lines = merged(cluster, (names or []) + (node or []), follow=follow, since=start, until=end, last=last, level=level)
-    for line, times in ((line, 1) for line in lines) if as_json or follow else collapse_repeats(lines):
-        if as_json:
-            console.print_line(
-                {
-                    "schema": "haop.log/1",
-                    "at": line.at.isoformat(timespec="milliseconds"),
-                    "node": line.node,
-                    "level": line.level,
-                    "client": line.client,
-                    "message": line.message,
-                }
-            )
-        else:
-            console.print_log(line, colours.get(line.node, "bold"), times, dated=timestamps)
+    last, services = _count(tail), (names or []) + (node or [])
+    lines = merged(cluster, services, follow=follow, since=start, until=end, last=last, level=level)
+    show_logs(cluster.project.spec, lines, as_json, follow=follow, dated=timestamps)
 
 
 def events(
@@ -103,25 +88,12 @@ def events(
       haop events --last 20
       haop events --since 24h --json | jq 'select(.outcome != "done")'
     """
-    from dataclasses import asdict
-    from functools import partial
-
-    from haop.cli.output import console
-    from haop.model.text import one_line
+    from haop.cli.output.logs import show_events
     from haop.operations import logs
 
-    project = load_project(ctx)
-    warn = partial(typer.secho, fg="yellow", err=True)
+    project, warn = load_project(ctx), partial(typer.secho, fg="yellow", err=True)
     start, end = _period(since, until)
-    for event in logs.events(project, since=start, until=end, last=last, warn=warn):
-        if as_json:
-            at = event.at.isoformat(timespec="milliseconds")
-            console.print_line(project.spec.compatibility.event({"schema": "haop.event/1", **asdict(event), "at": at}))
-        else:
-            when = event.at.astimezone().strftime("%Y-%m-%d %H:%M:%S")
-            console.print_plain(
-                (when, "dim"), (" ", ""), (one_line(logs.format_event(event)), "" if event.outcome == "done" else "red")
-            )
+    show_events(project.spec, logs.events(project, since=start, until=end, last=last, warn=warn), as_json)
 
 
 def _period(since: str | None, until: str | None) -> "tuple[datetime | None, datetime | None]":
@@ -142,9 +114,3 @@ def _count(tail: str) -> int | None:
 
 def _moment(option: str, text: str | None) -> "datetime | None":
     return values.moment(option, text, ages=True) if text else None
-
-
-def _colours(nodes: list[str]) -> dict[str, str]:
-    from haop.cli.output.status import NODE_COLOURS
-
-    return dict(zip(nodes, NODE_COLOURS, strict=False))

@@ -1,12 +1,14 @@
 """metrics, notify: Prometheus metrics, alert rules and notifications."""
 
-import json
 from typing import Annotated
 
 import typer
 
+from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.help import HabitGroup
-from haop.cli.options import open_cluster, warn_of_variables
+from haop.cli.options import open_cluster
+from haop.cli.output import Result, show, verbatim
+from haop.errors import HaopError, Refused
 
 notify_app = typer.Typer(
     no_args_is_help=True,
@@ -36,20 +38,17 @@ def metrics(
       haop metrics --rules > /etc/prometheus/haop.yml
       haop metrics --dashboard > haop.json
     """
-    from haop.cli.output.console import OUT
-    from haop.errors import Refused
+    from haop.model.text import escape_controls
     from haop.monitoring import alerts, server
     from haop.monitoring import metrics as definitions
 
     if rules and dashboard:
         raise Refused("--rules and --dashboard are two files", hint="omit one of them")
     if dashboard:
-        text = f"{json.dumps(definitions.dashboard(), indent=2)}\n"
-    elif rules:
-        text = alerts.rules()
-    else:
-        text = server.text(open_cluster(ctx))
-    OUT.print(text, end="", soft_wrap=True, highlight=False, markup=False)
+        show(Result(document=definitions.dashboard()), as_json=True)
+        return
+    text = alerts.rules() if rules else server.text(open_cluster(ctx))
+    show(Result([verbatim(escape_controls(text), end="")]))
 
 
 @notify_app.callback()
@@ -71,8 +70,6 @@ def test(ctx: typer.Context) -> None:
     Examples:
       haop notify test
     """
-    from haop.cli.output.console import ERR, OUT
-    from haop.errors import HaopError
     from haop.model.config.sections import EXAMPLES
     from haop.monitoring import channel
 
@@ -84,11 +81,10 @@ def test(ctx: typer.Context) -> None:
         warning = (
             f"warning: this tests only the addresses, not the way of an alert: {obstacle}. Run haop up, and repeat"
         )
-        ERR.print(warning, highlight=False, markup=False, soft_wrap=True)
+        Terminal().remark(warning)
     else:
         receivers = channel.send_test(cluster)
-    for name, accepted in receivers.items():
-        OUT.print(f"{'sent' if accepted else 'not sent'} to {name}", highlight=False, markup=False, soft_wrap=True)
+    show(Result(f"{'sent' if accepted else 'not sent'} to {name}" for name, accepted in receivers.items()))
     if not all(receivers.values()):
         hint = f"check the address, and whether it can be reached from where alerts are sent; {EXAMPLES}"
         raise HaopError("a notification was not delivered", hint=hint)

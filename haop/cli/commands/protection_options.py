@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli.dialogue import Terminal
 from haop.errors import BadConfiguration, Refused
 
 if TYPE_CHECKING:
@@ -30,7 +31,6 @@ def choose(backup: str | None, base: Path, project: Path, *, may_ask: bool, is_r
     Raises:
         Refused: the folder of --backup cannot be used.
     """
-    from haop.cli.output.console import warn
     from haop.operations.init import Protection
 
     asks = may_ask and sys.stdin.isatty() and sys.stderr.isatty()
@@ -39,9 +39,9 @@ def choose(backup: str | None, base: Path, project: Path, *, may_ask: bool, is_r
         try:
             chosen = _with_folder(text, base, project, is_remote=is_remote)
         except Refused as error:
-            warn(error.message, error.hint)
+            Terminal().warn(error.message, error.hint)
     if chosen.is_same_disk:
-        warn(
+        Terminal().warn(
             f"{chosen.backup} is on the disk of the database: if it fails, both are gone",
             "later, add [offsite] to haop.toml",
         )
@@ -61,7 +61,6 @@ def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool) -> "P
 
 
 def _ask_address() -> str | None:
-    from haop.cli.output.console import warn
     from haop.model.config.sections import EXAMPLES
     from haop.monitoring import delivery
 
@@ -74,7 +73,7 @@ def _ask_address() -> str | None:
             problem = None if is_plausible else "it is no address for Apprise"
         if not problem:
             return " ".join(urls)
-        warn(f"no alert could be sent there: {problem}", EXAMPLES)
+        Terminal().warn(f"no alert could be sent there: {problem}", EXAMPLES)
     return None
 
 

@@ -1,12 +1,12 @@
-"""The recovery target options, and the printed result, of `restore`, `up --from-backup` and `copy`."""
+"""The recovery target options of `restore`, `up --from-backup` and `copy`."""
 
-import sys
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from haop.cli import values
+from haop.cli.dialogue import Terminal
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
     from haop.backup.choice import Target
     from haop.backup.from_backup import Request
-    from haop.backup.recovery import Recovery
     from haop.backup.repository import Line
 
 _TIME_HELP = 'As "2026-01-31 12:00", "yesterday 14:00" or "10 minutes ago"; default zone: this machine\'s.'
@@ -66,37 +65,25 @@ def request(
     )
 
 
-def print_result(recovery: "Recovery", *, as_json: bool = False, shown: "Sequence[str]" = ()) -> None:
-    """Print what was restored, and the recovery's warnings that are not in `shown`."""
-    from haop.cli.output.console import ERR, OUT, warn
-
-    for remark in recovery.remarks:
-        if remark not in shown:
-            warn(remark, None)
-    choice = recovery.choice
-    (ERR if as_json else OUT).print(f"restored {choice.summary}, from backup {choice.backup.id}", soft_wrap=True)
-
-
 def _confirm(warning: str, *, yes: bool) -> bool:
-    from haop.cli.output.console import warn
-
-    warn(warning, None)
-    return yes or (sys.stdin.isatty() and typer.confirm("Restore until that commit?", err=True))
+    terminal = Terminal(yes)
+    terminal.warn(warning)
+    return terminal.allows("Restore until that commit?")
 
 
 def _ask_line(lines: "Sequence[Line]", *, yes: bool) -> "Line":
     """Ask which cluster's line of backups to restore. --yes chooses only one that began first and ended last."""
     from haop.backup.repository import likely_production
-    from haop.cli.output.console import ERR
 
-    ERR.print(f"{len(lines)} clusters have written to these backups:", style="yellow")
+    terminal = Terminal()
+    terminal.caution(f"{len(lines)} clusters have written to these backups:")
     for line in lines:
-        ERR.print(f"  {line}", soft_wrap=True)
+        terminal.remark(f"  {line}")
     by_name, likely = {line.name: line for line in lines}, likely_production(lines)
     if yes and likely:
-        ERR.print(f"restoring {likely.name}: it was there first, and has the last commit", soft_wrap=True)
+        terminal.remark(f"restoring {likely.name}: it was there first, and has the last commit")
         return likely
-    if not sys.stdin.isatty():
+    if not terminal.can_answer:
         raise Refused(
             "which line is to be restored?", hint=f"repeat the command with --line {' or --line '.join(by_name)}"
         )

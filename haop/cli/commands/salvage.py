@@ -4,9 +4,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli import values
+from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
-from haop.cli.options import JsonOption, YesOption, confirm, load_project, open_cluster
-from haop.errors import HaopError
+from haop.cli.options import JsonOption, YesOption, load_project, open_cluster
+from haop.cli.output import show
+from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
     from haop.operations.salvage import DiscardedWal
@@ -35,33 +38,17 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
       haop salvage list
       haop salvage list --json | jq '.kept[] | select(.node == "db1").name'
     """
-    from dataclasses import asdict
-
-    from haop.cli.output import console
+    from haop.cli.output.salvage import listed
     from haop.cluster import Cluster
-    from haop.model.text import size
     from haop.operations import salvage
 
     project = load_project(ctx)
     try:
         if project.spec.hosts and (fetched := Cluster.of(project).engine.save_discarded_wal()):  # no guard does it
-            console.ERR.print(fetched, soft_wrap=True)
+            Terminal().remark(fetched)
     except HaopError as error:
-        console.warn(f"WAL on the hosts is not listed: {error.message}", error.hint)
-    kept, total = salvage.list_folders(project), salvage.size(project)
-    if as_json:
-        console.print_json(
-            {
-                "schema": "haop.salvage/1",
-                "bytes": total,
-                "limit_bytes": salvage.LIMIT,
-                "kept": [{**asdict(wal), "kept_at": wal.kept_at.isoformat()} for wal in kept],
-            }
-        )
-        return
-    for wal in kept:
-        console.OUT.print(_description(wal), soft_wrap=True)
-    console.OUT.print(f"{len(kept)} folder{'' if len(kept) == 1 else 's'}, {size(total)} in .haop/salvage")
+        Terminal().warn(f"WAL on the hosts is not listed: {error.message}", error.hint)
+    show(listed(salvage.list_folders(project), salvage.size(project)), as_json)
 
 
 @app.command()
@@ -83,9 +70,7 @@ def remove(
       haop salvage remove db1-1-0_3000148-0_3012A60-20261124T081500Z
       haop salvage remove --older 90d --yes
     """
-    from haop.cli.output.console import OUT
-    from haop.errors import Refused
-    from haop.model.text import size
+    from haop.cli.output.salvage import description, removed
     from haop.operations import salvage
 
     project = open_cluster(ctx, changing="salvage remove", guarded=True).project
@@ -93,30 +78,16 @@ def remove(
         raise Refused("give either names or --older", hint="haop salvage list")
     kept = salvage.select_folders(project, names) if names else _older(salvage.list_folders(project), older or "")
     if kept:
-        descriptions = "".join(f"\n{_description(wal)}" for wal in kept)
-        confirm(f"Delete permanently:{descriptions}\nContinue?", assume=yes)
+        descriptions = "".join(f"\n{description(wal)}" for wal in kept)
+        Terminal(yes).confirm(f"Delete permanently:{descriptions}\nContinue?")
         salvage.remove(project, kept)
-    deleted, left = size(sum(wal.bytes for wal in kept)), size(salvage.size(project))
-    OUT.print(f"deleted {len(kept)} folder{'' if len(kept) == 1 else 's'}, {deleted}; {left} left in .haop/salvage")
+    show(removed(kept, salvage.size(project)))
 
 
 def _older(kept: "tuple[DiscardedWal, ...]", text: str) -> "tuple[DiscardedWal, ...]":
-    from haop.cli import values
-    from haop.cli.output.console import warn
     from haop.model.values import minutes_or_months
 
     if count := minutes_or_months(text):
-        warn(f"--older {text} means {count} minutes", f"for {count} months write {count}mo")
+        Terminal().warn(f"--older {text} means {count} minutes", f"for {count} months write {count}mo")
     before = values.moment("--older", text, ages=True)
     return tuple(wal for wal in kept if wal.kept_at < before)
-
-
-def _description(wal: "DiscardedWal") -> str:
-    from datetime import UTC, datetime
-
-    from haop.model.text import elapsed, size
-
-    origin = "origin unknown: meta.json is missing or unreadable"
-    if wal.node:
-        origin = f"WAL that only {wal.node} had: {wal.from_lsn} to {wal.to_lsn} on timeline {wal.timeline}"
-    return f"{wal.name}\n  {origin}\n  {size(wal.bytes)}, kept {elapsed(wal.kept_at, datetime.now(UTC))} ago"

@@ -2,23 +2,16 @@
 
 import os
 from pathlib import Path
-from shlex import quote
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
 
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption
-from haop.cli.options import JsonOption, become_owner, folder, open_cluster, warn_of_variables
+from haop.cli.dialogue import warn_of_variables
+from haop.cli.options import JsonOption, become_owner, folder, open_cluster
+from haop.cli.output import show
 from haop.model.versions import POSTGRES_VERSIONS
-
-if TYPE_CHECKING:
-    from haop.operations.init import InitResult
-    from haop.project import Project
-
-ALLOW_REMARK = (
-    "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
-)
 
 EngineOption = Annotated[
     Literal["streaming", "patroni"], typer.Option(help="patroni: several hosts, of which a majority decides.")
@@ -82,7 +75,7 @@ def init(
       haop init shop --engine patroni --nodes 3 --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
           --host h3=ssh://ops@h3,10.0.0.3
     """
-    from haop.cli.output.console import OUT
+    from haop.cli.output.setup import initialised
     from haop.operations.init import InitOptions, initialise
     from haop.project import CONFIG
 
@@ -105,12 +98,7 @@ def init(
         bindir=str(pg_bindir.resolve()) if pg_bindir else None,
         hosts=tuple(host or ()),
     )
-    result = initialise(root, options)
-    if not result.created:
-        OUT.print(f"{result.project.root} is already a project; nothing changed")
-        return
-    _print_summary(result)
-    OUT.print("settings: haop.toml; passwords: .env; next: " + _next_command(directory))
+    show(initialised(initialise(root, options), directory))
 
 
 def join(
@@ -133,23 +121,12 @@ def join(
       haop join
       haop join /srv/shop --name shop
     """
-    from haop.cli.output.console import OUT
+    from haop.cli.output.setup import joined
     from haop.operations.join import join
-    from haop.operations.render import summary
 
     start = (folder(ctx) / directory).resolve()
     become_owner(start)
-    done = join(start, name)
-    if service := done.project.spec.hosts and done.project.spec.adopted_service:
-        OUT.print(f"on this machine {service} leads to {done.project.spec.name}; next: docker compose up --detach")
-        return
-    if done.host:
-        OUT.print(f"read .env and the cluster's authority from {done.host}; next: haop status")
-        return
-    root = done.project.root
-    files = f"wrote {summary(done.written)}" if done.written else "no file was missing"
-    step = "" if root == folder(ctx).resolve() else f"cd {quote(str(root))} && "
-    OUT.print(f"{root}: cluster '{done.project.spec.name}', {files}; next: {step}haop status", soft_wrap=True)
+    show(joined(join(start, name), folder(ctx)))
 
 
 def render(
@@ -168,55 +145,9 @@ def render(
     Examples:
       haop render --check
     """
-    from haop.cli.output.console import OUT, print_json
-    from haop.model.text import escape_controls
-    from haop.operations.render import compare, refresh, summary
+    from haop.cli.output.setup import rendered
+    from haop.operations.render import compare, refresh
 
     cluster = open_cluster(ctx, changing=None if check else "render")
     warn_of_variables(cluster.project)
-    changes = compare(cluster.project, cluster.stack()) if check else refresh(cluster)
-    if as_json:
-        print_json({"schema": "haop.render/1", "stale": changes.stale and check, "changed": dict(changes.diffs)})
-    elif check:
-        typer.echo(escape_controls("".join(changes.diffs.values())) or "stack/ is up to date", nl=not changes.stale)
-    else:
-        OUT.print(f"stack/: wrote {summary(changes.diffs)}" if changes.stale else "stack/ is up to date")
-    if check and changes.stale:
-        raise typer.Exit(3)
-
-
-def warn_about_git_clean(project: "Project") -> None:
-    """Warn that `git clean -x` deletes passwords and data; printed by `init` and by the first `up`."""
-    from haop.cli.output.console import ERR
-
-    if project.repository:
-        content = "passwords, certificates" + ("" if project.spec.deployment.in_containers else " and all databases")
-        ERR.print(
-            f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})",
-            style="yellow",
-            soft_wrap=True,
-        )
-        ERR.print(
-            "  hint: use git clean -fdx -e .env -e .haop; or move both out of the repository (docs/getting-started.md)",
-            style="dim",
-            soft_wrap=True,
-        )
-
-
-def _print_summary(result: "InitResult") -> None:
-    from haop.cli.output.console import OUT
-
-    root, spec = result.project.root, result.project.spec
-    ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
-    OUT.print(f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}")
-    if spec.sizing:
-        OUT.print(f"sized for this machine: {', '.join(map(' '.join, spec.sizing.items()))}", soft_wrap=True)
-    if spec.hosts and len(spec.hosts.machines) > 1:
-        OUT.print(ALLOW_REMARK, soft_wrap=True)
-    if result.runtime_reason:
-        OUT.print(f"runtime {spec.runtime}: {result.runtime_reason}", soft_wrap=True)
-    warn_about_git_clean(result.project)
-
-
-def _next_command(directory: Path) -> str:
-    return "haop up" if directory == Path() else f"cd {quote(str(directory))} && haop up"
+    show(rendered(compare(cluster.project, cluster.stack()) if check else refresh(cluster), check=check), as_json)

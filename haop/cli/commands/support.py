@@ -1,11 +1,14 @@
 """explain, report: what a code means; an archive for a support request."""
 
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
+from haop.cli.dialogue import Terminal
 from haop.cli.options import JsonOption, become_owner, folder
+from haop.cli.output import show
 
 
 def register(app: typer.Typer) -> None:
@@ -81,40 +84,11 @@ def report(
       haop report
       haop report --output /tmp/shop.tar.gz && tar -xzOf /tmp/shop.tar.gz | less
     """
-    from datetime import UTC, datetime
-
     from haop import project
-    from haop.cli.output import console
-    from haop.cli.output.doctor import document
-    from haop.cli.output.status import status_document
-    from haop.cluster import Cluster
-    from haop.doctor.examination import examine
-    from haop.operations.status import observe
-    from haop.project import unfinished
-    from haop.report import archive, parts
-
-    def status(loaded: project.Project) -> dict[str, Any]:
-        unfinished.require_allowed(loaded, "report")
-        return status_document(loaded.spec, observe(Cluster.of(loaded, exposed=True)))
-
-    def doctor(loaded: project.Project) -> dict[str, Any]:
-        unfinished.require_allowed(loaded, "report")
-        found = document(examine(loaded), ())
-        # `why` is the same in every cluster, and its quotations would be hidden.
-        return {**found, "checks": [{k: v for k, v in check.items() if k != "why"} for check in found["checks"]]}
-
-    def gather() -> list[parts.Part]:
-        with console.Steps().step("gather the report"):
-            return parts.gather(root, {"status.json": status, "doctor.json": doctor})
+    from haop.cli.output import report as results
+    from haop.report import archive
 
     root, now = project.find(folder(ctx)), datetime.now(UTC)
     path = (output or Path(f"haop-report-{now:%Y%m%dT%H%M%S}.tar.gz")).absolute()
     become_owner(root, (root / project.CONFIG).resolve())
-    manifest = archive.write(path, now, gather)
-    if as_json:
-        console.print_json({**manifest, "path": str(path)})
-        return
-    for part in manifest["parts"]:
-        if part["problem"]:
-            console.warn(f"{part['name']}{'' if part['included'] else ' is missing'}: {part['problem']}", None)
-    console.print_plain((str(path), ""))
+    show(results.written(path, archive.write(path, now, lambda: results.gather(root, Terminal()))), as_json)

@@ -1,18 +1,13 @@
 """upgrade: another version of PostgreSQL, and the way back."""
 
-import sys
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
+from haop.cli.dialogue import Terminal
+from haop.cli.options import JsonOption, YesOption, open_cluster
+from haop.cli.output import Result, show
 from haop.errors import Degraded
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-_SCHEMA = "haop.upgrade/1"
 
 
 def register(app: typer.Typer) -> None:
@@ -61,48 +56,25 @@ def upgrade(
       haop upgrade --finish
       haop upgrade --by-dump --ctype C.UTF-8
     """
-    from haop.cli.output import status
-    from haop.cli.output.console import OUT, Steps, print_json, warn
+    from haop.cli.output.status import status
     from haop.upgrade import request
 
     wanted = request.Request(
         to=to, check=check, by_dump=by_dump, ctype=ctype, image=image, bindir=bindir, back=back, finish=finish
     )
-    cluster = open_cluster(ctx, changing="upgrade")
+    cluster, terminal = open_cluster(ctx, changing="upgrade"), Terminal(yes)
     try:
-        outcome = request.run(cluster, wanted, _Terminal(yes), Steps())
+        outcome = request.run(cluster, wanted, terminal, terminal)
     except KeyboardInterrupt:
         if (to or by_dump) and not check:
-            typer.echo(request.state_after_interruption(cluster), err=True)
+            terminal.announce(request.state_after_interruption(cluster))
         raise
     for warning in outcome.warnings:
-        warn(warning, None)
+        terminal.warn(warning)
     cluster, assessment = outcome.state or (cluster, None)
-    if assessment and not as_json:
-        OUT.print(outcome.text, soft_wrap=True)
-        OUT.print(status.status(cluster.project.spec, assessment))
-    # Otherwise the exit code is that of the upgrade, not that of the cluster's health.
+    text = [outcome.text, status(cluster.project.spec, assessment)] if assessment else [outcome.text]
+    # The exit code is that of the upgrade, not that of the cluster's health.
     for refused in assessment.refused_writes if assessment else ():
+        show(Result(text), as_json)
         raise Degraded(f"{outcome.text}, but {refused.message}", hint=refused.hint)
-    if as_json:
-        print_json({"schema": _SCHEMA, **outcome.document})
-    elif not assessment:
-        OUT.print(outcome.text, soft_wrap=True)
-
-
-@dataclass(frozen=True, slots=True)
-class _Terminal:
-    yes: bool
-
-    def tell(self, lines: "Iterable[str]") -> None:
-        """With -q too: the question makes no sense without the plan."""
-        from haop.model.text import one_line
-
-        for line in lines:
-            typer.echo(f"  {one_line(line)}", err=True)
-
-    def confirm(self, question: str, *, only_possible: bool = False) -> None:
-        confirm(question, assume=self.yes or (only_possible and sys.stdin.isatty()))
-
-    def agrees(self, question: str) -> bool:
-        return self.yes or typer.confirm(question, default=True, err=True)
+    show(Result(text, {"schema": "haop.upgrade/1", **outcome.document}), as_json)

@@ -4,13 +4,14 @@ from typing import Annotated
 
 import typer
 
-from haop.cli import options as cli_options
 from haop.cli.commands import follow
+from haop.cli.dialogue import Terminal
 from haop.cli.drill import alert, history
 from haop.cli.drill import run as drill_run
 from haop.cli.drill.run import Fault, RunOptions, runs_drills
 from haop.cli.help import HabitGroup
-from haop.cli.options import JsonOption, YesOption, confirm, open_cluster
+from haop.cli.options import JsonOption, YesOption, open_cluster
+from haop.cli.output import show
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -168,20 +169,15 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
       haop drill heal
       haop drill heal --yes --json
     """
-    from haop.cli.output import console
+    from haop.cli.output.drill_results import healed
+    from haop.operations.heal import repair
     from haop.project import intent
 
     cluster, primary = open_cluster(ctx, changing="drill heal"), None
     if record := intent.read(cluster.project):
-        confirm(f"Interrupted: {record.summary}. Repair the cluster?", assume=yes)
-        primary = cli_options.repair(cluster)
-    if as_json:
-        healed = {"action": record.action, "node": record.node, "at": record.at} if record else None
-        console.print_json({"schema": "haop.drill.heal/1", "healed": healed, "primary": primary})
-    elif record:
-        console.OUT.print(f"repaired after: {record.summary}; {primary} is primary, all standbys are streaming")
-    else:
-        console.OUT.print("nothing to repair: no drill or switchover was interrupted")
+        Terminal(yes).confirm(f"Interrupted: {record.summary}. Repair the cluster?")
+        primary = repair(cluster, Terminal())
+    show(healed(record, primary), as_json)
 
 
 app.command("follower")(follow.drill)

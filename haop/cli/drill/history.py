@@ -1,25 +1,20 @@
 """drill list, history, show: the catalogue, and past drills."""
 
-from typing import TYPE_CHECKING, Annotated, get_args
+from typing import Annotated, get_args
 
 import typer
 
+from haop.cli.dialogue import Terminal
 from haop.cli.drill.run import Fault
 from haop.cli.options import JsonOption, load_project, open_cluster
+from haop.cli.output import show
 from haop.errors import Refused
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from haop.drills.history import AlertRun, History
-    from haop.drills.report import Report
-    from haop.project import Project
 
 
 def register(app: typer.Typer) -> None:
     app.command("list")(list_drills)
     app.command()(history)
-    app.command()(show)
+    app.command("show")(show_drill)
 
 
 def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
@@ -39,40 +34,9 @@ def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
     Examples:
       haop drill list
     """
-    from haop.cli.output import console
-    from haop.cli.output import drill as drill_report
-    from haop.drills.catalogue import drills
+    from haop.cli.output.drill_history import catalogue
 
-    cluster = open_cluster(ctx)
-    reasons = {name: drill.unsupported_reason(cluster) for name, drill in drills().items()}
-    if as_json:
-        listed = [
-            {
-                "name": name,
-                "does": drill.does,
-                "rehearses": drill.rehearses,
-                "expects": drill.expects,
-                "available": not reasons[name],
-                "reason": reasons[name],
-            }
-            for name, drill in drills().items()
-        ]
-        # The values of haop drill failover --fault, with the keys of haop.drill.list/1.
-        faults = [
-            {
-                "drill": "failover",
-                "fault": name,
-                "does": drill.does,
-                "rehearses": drill.rehearses,
-                "shows": drill.expects,
-                "available": not reasons[name],
-                "reason": reasons[name],
-            }
-            for name, drill in ((name, drills()[name]) for name in get_args(Fault))
-        ]
-        console.print_json({"schema": "haop.drill.list/2", "drills": listed, "faults": faults})
-    else:
-        console.OUT.print(drill_report.catalogue(reasons))
+    show(catalogue(open_cluster(ctx), get_args(Fault)), as_json)
 
 
 def history(
@@ -107,32 +71,20 @@ def history(
       haop drill history --json | jq '.drills[].write_recovery_seconds'
       haop drill history --baseline 20260131T0915 --fail-on-regression
     """
-    from haop.cli.output import console
-    from haop.cli.output import drill as drill_report
+    from haop.cli.output.drill_history import history as result
     from haop.drills import history as past
 
     project = load_project(ctx)
     drills, since = past.history(project), past.load(past.find(project, baseline)) if baseline else None
     worse = tuple(past.regressions(drills.reports, since))
-    alerts = past.alert_runs(project)
-    if as_json:
-        console.print_json({**_document(drills), "alerts": [*map(_alert_row, alerts)], "regressions": worse})
-    elif not drills.reports and not alerts:
-        console.OUT.print("no completed drills")
-    else:
-        if drills.reports:
-            console.OUT.print(drill_report.history(drills.reports))
-        if alerts:
-            console.OUT.print(drill_report.alert_history(alerts))
-        for each in worse:
-            console.OUT.print(each, style="yellow", soft_wrap=True, markup=False)
+    show(result(drills, past.alert_runs(project), worse), as_json)
     for path, reason in drills.damaged.items():
-        console.ERR.print(f"skipped damaged report {path}: {reason}", style="yellow", soft_wrap=True)
+        Terminal().caution(f"skipped damaged report {path}: {reason}")
     if worse and fail_on_regression:
         raise typer.Exit(3)
 
 
-def show(
+def show_drill(
     ctx: typer.Context,
     drill: Annotated[str, typer.Argument(metavar="[ID]", help="Id of the drill, or the beginning of its id.")] = "last",
     rows: Annotated[
@@ -155,10 +107,7 @@ def show(
       haop drill show last --rows
       haop drill show last --history > history.edn
     """
-    import json
-
-    from haop.cli.output import console
-    from haop.cli.output import drill as drill_report
+    from haop.cli.output import drill_history as results
     from haop.drills import history as past
 
     if history and (rows or as_json):
@@ -167,66 +116,6 @@ def show(
     path = past.find(project, drill)
     report = past.load(path)
     if history:
-        _print_history(path)
-    elif rows:
-        _print_rows(project, path, report, as_json=as_json)
-    elif as_json:
-        console.print_json(json.loads(path.read_text(encoding="utf-8")))
+        show(results.transactions(path))
     else:
-        console.OUT.print(drill_report.report(report))
-        if (page := path.with_suffix(".html")).exists():
-            console.OUT.print(f"page: {page}", style="dim", soft_wrap=True)
-
-
-def _print_history(report: "Path") -> None:
-    from haop.drills import export, ledger
-
-    for line in export.history(ledger.load(report.with_suffix(".ledger.gz"))):
-        typer.echo(line)
-
-
-def _print_rows(project: "Project", path: "Path", report: "Report", *, as_json: bool) -> None:
-    from haop.cli.output import console
-    from haop.cli.output import drill as drill_report
-    from haop.drills import ledger
-    from haop.drills.summary import anomalous_rows
-    from haop.operations import salvage
-
-    segments = salvage.segments(project, report.at)
-    found = tuple(anomalous_rows(ledger.load(path.with_suffix(".ledger.gz")), report.measured, segments))
-    if as_json:
-        console.print_json({"schema": "haop.drill.rows/1", "id": report.id, "rows": [row._asdict() for row in found]})
-    elif found:
-        console.OUT.print(drill_report.rows(found))
-    else:
-        console.OUT.print("no row was lost, recovered, duplicate, torn, reordered or unexpected")
-
-
-def _document(drills: "History") -> dict[str, object]:
-    return {
-        "schema": "haop.drill.history/1",
-        "drills": [_row(report) for report in drills.reports],
-        "damaged": [{"file": str(path), "reason": reason} for path, reason in drills.damaged.items()],
-    }
-
-
-def _row(report: "Report") -> dict[str, object]:
-    application = report.application
-    return {
-        "id": report.id,
-        "at": report.at.isoformat(timespec="milliseconds"),
-        "fault": report.fault,
-        "old_primary": report.old_primary,
-        "new_primary": report.new_primary,
-        "verdict": str(report.verdict.result),
-        "write_recovery_seconds": report.measured.write_recovery_seconds,
-        "application_write_recovery_seconds": application.write_recovery_seconds if application else None,
-        "application_read_recovery_seconds": application.read_recovery_seconds if application else None,
-        "acknowledged_writes": report.measured.acknowledged_writes,
-        "lost_writes": len(report.measured.lost),
-    }
-
-
-def _alert_row(run: "AlertRun") -> dict[str, object]:
-    at = run.at.isoformat(timespec="milliseconds")
-    return {"at": at, "alert": run.alert, "verdict": str(run.verdict), "reason": run.reason}
+        show(results.rows(project, path, report) if rows else results.stored(path, report), as_json)

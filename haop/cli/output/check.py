@@ -1,6 +1,6 @@
 """The result of `haop check`, as a table or as JSON. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from typing import Any
 
@@ -8,8 +8,11 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from haop.check.results import CheckReport, Contents, Outcome, Reading
+from haop.cli.json_output import error_keys
+from haop.cli.output import Result
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.cli.output.status import findings_document
+from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.text import one_line, seconds
 from haop.operations.status import Assessment
@@ -94,3 +97,14 @@ def _table_document(reading: Reading) -> dict[str, Any]:
         "lsn": str(reading.lsn) if reading.lsn else None,
         "nodes": nodes,
     }
+
+
+def result(spec: ClusterSpec, checked: CheckReport) -> Result:
+    code = {Outcome.DIFFERENT: 3, Outcome.NOT_COMPARED: 5}.get(checked.outcome, 0)
+    return Result([check(spec, checked)], lambda: check_document(spec, checked), code)
+
+
+def failure(spec: ClusterSpec, error: HaopError, observe: Callable[[], Assessment]) -> Result:
+    """With --json, the error comes with the findings; as text, it is printed like every other."""
+    keys = error_keys(error.message, error.hint, error.exit_code)
+    return Result(document=lambda: no_primary_document(spec, observe()) | keys)

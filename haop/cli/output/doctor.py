@@ -9,6 +9,7 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from rich.table import Table
 from rich.text import Text
 
+from haop.cli.output import Result, verbatim
 from haop.cli.output.status import STYLES, findings_document
 from haop.cli.terminal import screen_width
 from haop.doctor import protection
@@ -164,3 +165,8 @@ def _summary(examination: Examination) -> Text:
 
 def _plural(count: int, word: str) -> str:
     return f"{count} {word}{'' if count == 1 else 's'}"
+
+
+def result(examination: Examination, done: Sequence[FixResult]) -> Result:
+    text = [report(examination), *map(verbatim, firewall(examination))]
+    return Result(text, lambda: document(examination, done), exit_code(examination))

@@ -9,6 +9,7 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from haop.cli.output import Result
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
@@ -246,3 +247,12 @@ def _node_document(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) 
         "system_identifier": server.system_identifier,
         "started_at": server.started_at.isoformat(timespec="milliseconds"),
     }
+
+
+def result(spec: ClusterSpec, assessment: Assessment, *, strict: bool = False, tolerated: Iterable[str] = ()) -> Result:
+    """The status, with the exit code of its health. Findings whose codes are `tolerated` do not make it 3."""
+    to_do = strict and any(finding.hint for finding in assessment.findings)
+    problems = {finding.code for finding in assessment.findings if finding.severity is not Severity.INFO}
+    is_tolerated = bool(tolerated) and problems <= {*tolerated}
+    code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 0 if is_tolerated else 3}.get(assessment.health, 4)
+    return Result([status(spec, assessment)], lambda: status_document(spec, assessment), code)

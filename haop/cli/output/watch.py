@@ -15,10 +15,9 @@ from itertools import islice, pairwise
 from typing import TYPE_CHECKING
 
 from rich.console import Group, RenderableType
-from rich.live import Live
 from rich.text import Text
 
-from haop.cli.output import status
+from haop.cli.output import show_live, status
 from haop.cli.output.console import OUT
 from haop.errors import Refused
 from haop.guard import process
@@ -133,12 +132,15 @@ def watch(cluster: "Cluster") -> None:
     if not OUT.is_terminal:
         raise Refused("--watch needs a terminal", hint="for programs: haop status --json, or haop metrics")
     screen, sampler = Screen(cluster), Sampler(cluster)
+
+    def frames(read_keys: Callable[[float], str]) -> Iterator[RenderableType]:
+        yield screen.draw(sampler.snapshot())
+        while all(map(screen.press, read_keys(_REFRESH_SECONDS))):
+            yield screen.draw(sampler.snapshot())
+
     try:
-        with _keyboard() as read_keys, Live(console=OUT, auto_refresh=False, screen=True) as live:
-            while True:
-                live.update(screen.draw(sampler.snapshot()), refresh=True)
-                if not all(map(screen.press, read_keys(_REFRESH_SECONDS))):
-                    return
+        with _keyboard() as read_keys:
+            show_live(frames(read_keys))
     finally:
         sampler.close()
 

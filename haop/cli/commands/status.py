@@ -1,0 +1,61 @@
+"""status: the cluster, its nodes and their problems."""
+
+from typing import Annotated
+
+import typer
+
+from haop.cli import defer_collection
+from haop.cli.options import JsonOption, open_cluster
+from haop.cli.output import show
+from haop.errors import Refused
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(status)
+
+
+def status(
+    ctx: typer.Context,
+    as_json: JsonOption = False,
+    watch: Annotated[
+        bool,
+        typer.Option("--watch", "-w", help="Keep it on the screen, with the last minute of writes and lag; q quits."),
+    ] = False,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Exit code 3 also for notes with something to do, as an overdue drill.")
+    ] = False,
+    _all: Annotated[bool, typer.Option("--all", "-a", help="No effect: stopped nodes are always shown.")] = False,
+) -> None:
+    """Show the cluster, its nodes and their problems. Also: haop ps.
+
+    \b
+    Columns:
+      Endpoint  address for clients
+      Role      primary or standby, as reported by the server
+      State     running, streaming, not streaming, paused, stopped, fenced, fence broken, unreachable, absent
+      TL, LSN   timeline; WAL position written (primary) or replayed (standby)
+      Lag       WAL not yet replayed, in bytes, and seconds behind; 0 s if all received WAL is replayed
+      Sync      async, or quorum: the primary waits for it with durability sync
+      Slot      the node's replication slot on the primary, and the WAL that it retains
+
+    \b
+    Exit codes: 0 healthy, 3 degraded, 4 no primary or two primaries.
+
+    \b
+    Examples:
+      haop status --watch
+      haop status --json | jq .primary
+    """
+    if watch and as_json:
+        raise Refused("--watch and --json cannot be combined", hint="omit one of them")
+    if watch:
+        from haop.cli.output.watch import watch as keep_watching
+
+        keep_watching(open_cluster(ctx))
+        return
+    defer_collection()
+    from haop.cli.output.status import result
+    from haop.operations.status import observe
+
+    cluster = open_cluster(ctx)
+    show(result(cluster.project.spec, observe(cluster), strict=strict), as_json)

@@ -1,0 +1,106 @@
+"""Questions, remarks and progress on standard error: the terminal as the `Operator` of haop/system/dialogue.py."""
+
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import typer
+
+from haop.cli.output import Result, show, styled
+from haop.errors import Refused
+
+if TYPE_CHECKING:
+    from haop.project import Project
+
+
+@dataclass(frozen=True, slots=True)
+class Terminal:
+    assumes_yes: bool = False
+
+    @property
+    def can_answer(self) -> bool:
+        return sys.stdin.isatty()
+
+    def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
+        from haop.cli.output.console import Steps
+
+        return Steps().step(title)
+
+    def remark(self, text: str, style: str = "") -> None:
+        show(Result([styled(text, style, err=True)]))
+
+    def caution(self, text: str) -> None:
+        self.remark(text, "yellow")
+
+    def warn(self, message: str, hint: str | None = None) -> None:
+        from haop.cli.output.console import warn
+
+        warn(message, hint)
+
+    def announce(self, text: str) -> None:
+        typer.echo(text, err=True)
+
+    def tell(self, lines: Iterable[str]) -> None:
+        from haop.model.text import one_line
+
+        for line in lines:
+            self.announce(f"  {one_line(line)}")
+
+    def confirm(self, question: str, *, only_possible: bool = False) -> None:
+        if self.assumes_yes:
+            return
+        self._require_terminal(question)
+        if not (only_possible or typer.confirm(question, err=True)):
+            raise Refused("not confirmed")
+
+    def confirm_name(self, question: str, name: str) -> None:
+        if self.assumes_yes:
+            return
+        self._require_terminal(question)
+        typed = typer.prompt(f"{question}\nTo continue, type {name}", default="", show_default=False, err=True).strip()
+        if typed != name:
+            raise Refused(f"not confirmed: {typed!r} is not {name!r}; nothing was changed")
+
+    def confirm_in_person(self, question: str) -> None:
+        if not self.can_answer:
+            raise Refused(question, hint="repeat it in a terminal: this needs a person's answer")
+        Terminal().confirm(question)
+
+    def agrees(self, question: str) -> bool:
+        return self.assumes_yes or typer.confirm(question, default=True, err=True)
+
+    def allows(self, question: str) -> bool:
+        """The answer to a question whose default is no, also without a terminal."""
+        return self.assumes_yes or (self.can_answer and typer.confirm(question, err=True))
+
+    def consent(self, plan: Sequence[str]) -> bool:
+        if self.can_answer and not self.assumes_yes:
+            self.tell(plan)
+        else:
+            for line in plan:
+                self.remark(f"  {line}")
+        return self.allows("Do it now?")
+
+    def _require_terminal(self, question: str) -> None:
+        if not self.can_answer:
+            raise Refused(f"{question} Cannot ask: standard input is not a terminal.", hint="to confirm: --yes")
+
+
+def warn_of_variables(project: "Project") -> None:
+    """Warn of `${NAME}` in `.env`, before a command makes that text a password or sends a message to it."""
+    for finding in project.unexpanded_variables():
+        Terminal().warn(finding.message, finding.hint)
+
+
+@contextmanager
+def warning_if_interrupted(project: "Project") -> Iterator[None]:
+    """Afterwards, warn of an unrepaired fault, with -q too: the operator must not leave a broken cluster unawares."""
+    from haop.project import intent
+
+    try:
+        yield
+    finally:
+        if record := intent.read(project):
+            typer.secho(f"\ninterrupted: {record.summary}; repair the cluster: {record.remedy}", fg="yellow", err=True)

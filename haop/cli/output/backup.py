@@ -1,0 +1,109 @@
+"""The result of `haop backup list`. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from rich.table import Table
+
+from haop.backup.former import copy_command
+from haop.backup.repository import Backup, Line, Repository, local_time
+from haop.cli.output import Part, Result, styled
+
+
+def backups(repository: Repository, former: Sequence[Line]) -> Result:
+    text = [*_table(repository), *_remarks(repository)]
+    for line in former:
+        text += ["", *_line(line, offsite=False)]
+    earlier = [{"line": each.name, **_document(each.repository)} for each in former]
+    return Result(text, {"schema": "haop.backups/1", **_document(repository), "former": earlier})
+
+
+def offsite(lines: Sequence[Line]) -> Result:
+    text = [part for line in lines for part in _line(line, offsite=True)]
+    documents = [
+        {"line": each.name, "born": each.restored_at and each.restored_at.isoformat(), **_document(each.repository)}
+        for each in lines
+    ]
+    empty = "the offsite store is empty, does not exist, or has another OFFSITE_PASSWORD"
+    return Result(text or [empty], {"schema": "haop.offsite/1", "lines": documents})
+
+
+def _line(line: Line, *, offsite: bool) -> Iterator[Part]:
+    yield styled(f"line {line}", "bold")
+    yield from _table(line.repository)
+    if not line.repository.backups:
+        why = "; see why: haop logs --node offsite" if offsite else ""
+        yield f"it has no complete backup, so nothing can be restored{why}"
+    elif line.repository.ended:
+        yield f"to restore it: {copy_command(line, offsite=offsite)}"
+
+
+def _document(repository: Repository) -> dict[str, object]:
+    return {
+        "postgres": repository.postgres,
+        "set_aside": repository.ended and repository.ended.isoformat(),
+        "backups": [
+            {
+                "id": each.id,
+                "at": each.at.isoformat(),
+                "parent": each.parent,
+                "bytes": each.kibibytes * 1024,
+                "stored_bytes": each.stored_bytes or each.kibibytes * 1024,
+                "kept": each.kept,
+                "drilled": each.drilled,
+                "later_wal": not repository.is_standalone(each),
+                "usable": repository.is_usable(each),
+            }
+            for each in repository.backups
+        ],
+        "ranges": [{"begin": each.begin.isoformat(), "end": each.end.isoformat()} for each in repository.ranges],
+        "restore_points": [
+            {
+                "name": each.name,
+                "at": each.at.isoformat(),
+                "lsn": str(each.lsn),
+            }
+            for each in repository.points
+        ],
+    }
+
+
+def _table(repository: Repository) -> Iterator[Part]:
+    table = Table("Backup", "Began", "Kind", "MiB", "Stored", "State", box=None)
+    table.columns[0].no_wrap = True
+    for each in repository.backups:
+        kind = f"changes since {each.parent}" if each.parent else "full"
+        sizes = (
+            f"{count / 2**20:.0f}" for count in (each.kibibytes * 1024, each.stored_bytes or each.kibibytes * 1024)
+        )
+        table.add_row(each.id, local_time(each.at), kind, *sizes, _state(repository, each))
+    if repository.backups:
+        yield table
+    for period in repository.ranges:
+        yield f"can be restored: {period}"
+    for each in repository.backups:
+        if each.intact and repository.is_standalone(each):
+            yield f"can be restored, without the WAL after it: --to-name {each.id}"
+    for point in repository.points:
+        yield f"restore point {point.name}: {local_time(point.at)}"
+
+
+def _state(repository: Repository, backup: Backup) -> str:
+    marks = {
+        "unusable": not backup.intact,
+        "undone by a restore": backup.intact and not repository.is_usable(backup),
+        "kept": backup.kept,
+        "kept: last drill": backup.drilled and not backup.kept,
+    }
+    return ", ".join(mark for mark, applies in marks.items() if applies)
+
+
+def _remarks(repository: Repository) -> Iterator[Part]:
+    if repository.empty:
+        yield f"{repository.folder} is empty; if there is an offsite store: haop backup list --offsite"
+    elif not repository.ranges:
+        yield "nothing can be restored yet; to take a backup now: haop backup"
+    if copied := repository.health.offsite_synced_at:
+        newest = (
+            f"backups until {repository.health.offsite_backup}" if repository.health.offsite_backup else "no backup yet"
+        )
+        yield f"in the offsite store: {newest}, WAL until {local_time(copied)}"

@@ -1,0 +1,48 @@
+"""The results of commands that start or stop a cluster."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
+
+from rich.text import Text
+
+from haop.cli.output import Part, Result, status, styled
+from haop.cli.output.setup import git_clean_warning
+from haop.cluster import Cluster
+from haop.connect import dsn
+from haop.operations import render, salvage
+from haop.operations.status import Assessment
+from haop.project import Project
+
+
+def before_up(cluster: Cluster) -> Result:
+    """Remarks on the runtime, and on the programs that `haop up` will replace."""
+    remarks = [styled(remark, "dim", err=True)] if (remark := cluster.runtime.remark) else []
+    return Result([*remarks, *(styled(each, "yellow", err=True) for each in render.changed_programs(cluster.project))])
+
+
+def before_first_up(project: Project) -> Result:
+    is_first = project.repository and not any(event.action == "up" for event in project.events())
+    return Result(git_clean_warning(project) if is_first else ())
+
+
+def started(cluster: Cluster, assessment: Assessment, *before: Part, tolerated: Iterable[str] = ()) -> Result:
+    """The status of a cluster that was started and, unless it has problems, how an application connects."""
+    found = status.result(cluster.project.spec, assessment, tolerated=tolerated)
+    return found._replace(text=chain(before, found.text, () if found.exit_code else connection_lines(cluster)))
+
+
+def connection_lines(cluster: Cluster) -> Iterator[Part]:
+    is_held = cluster.project.spec.owner in cluster.accounts.held_passwords
+    where = "that of your application" if is_held else "DATABASE_PASSWORD in .env"
+    yield styled(f"connect (the password is {where}):", "dim")
+    yield from (f"  {dsn.libpq(target)}" for target in dsn.offered(cluster))
+
+
+def stopped(project: Project, services: Sequence[str], *, volumes: bool) -> Result:
+    deleted = f"deleted all data of {project.spec.name}" if volumes else "nothing was running"
+    lines: list[Part] = [Text(f"stopped {', '.join(services)}" if services else deleted)]
+    if volumes and (kept := ", ".join(project.spec.adopted.values())):
+        lines.append(f"kept the adopted volume {kept}: haop did not create it")
+    if volumes and salvage.list_folders(project):
+        lines.append("kept the discarded WAL, which has rows of these data: haop salvage list")
+    return Result(lines)

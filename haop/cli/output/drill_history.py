@@ -1,0 +1,105 @@
+"""The results of `haop drill list`, `history` and `show`."""
+
+import json
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from haop.cli.output import Part, Result, styled, verbatim
+from haop.cli.output import drill as tables
+from haop.cluster import Cluster
+from haop.drills import export, ledger
+from haop.drills.catalogue import drills
+from haop.drills.history import AlertRun, History
+from haop.drills.report import Report
+from haop.drills.summary import anomalous_rows
+from haop.operations import salvage
+from haop.project import Project
+
+
+def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
+    reasons = {name: drill.unsupported_reason(cluster) for name, drill in drills().items()}
+    listed = [
+        {
+            "name": name,
+            "does": drill.does,
+            "rehearses": drill.rehearses,
+            "expects": drill.expects,
+            "available": not reasons[name],
+            "reason": reasons[name],
+        }
+        for name, drill in drills().items()
+    ]
+    # The values of haop drill failover --fault, with the keys of haop.drill.list/1.
+    faults = [
+        {
+            "drill": "failover",
+            "fault": name,
+            "does": drill.does,
+            "rehearses": drill.rehearses,
+            "shows": drill.expects,
+            "available": not reasons[name],
+            "reason": reasons[name],
+        }
+        for name, drill in ((name, drills()[name]) for name in failover_faults)
+    ]
+    return Result([tables.catalogue(reasons)], {"schema": "haop.drill.list/2", "drills": listed, "faults": faults})
+
+
+def history(past: History, alerts: Sequence[AlertRun], worse: Sequence[str]) -> Result:
+    text: list[Part] = [tables.history(past.reports)] if past.reports else []
+    text += [tables.alert_history(alerts)] if alerts else []
+    text += [styled(each, "yellow") for each in worse]
+    document = {**_document(past), "alerts": [*map(_alert_row, alerts)], "regressions": worse}
+    return Result(text or ["no completed drills"], document)
+
+
+def stored(path: Path, report: Report) -> Result:
+    """The JSON is the file as it is, in the format of the version that wrote it."""
+
+    def text() -> Iterator[Part]:
+        yield tables.report(report)
+        if (page := path.with_suffix(".html")).exists():
+            yield styled(f"page: {page}", "dim")
+
+    return Result(text(), lambda: json.loads(path.read_text(encoding="utf-8")))
+
+
+def transactions(path: Path) -> Result:
+    return Result(map(verbatim, export.history(ledger.load(path.with_suffix(".ledger.gz")))))
+
+
+def rows(project: Project, path: Path, report: Report) -> Result:
+    segments = salvage.segments(project, report.at)
+    found = tuple(anomalous_rows(ledger.load(path.with_suffix(".ledger.gz")), report.measured, segments))
+    text = tables.rows(found) if found else "no row was lost, recovered, duplicate, torn, reordered or unexpected"
+    return Result([text], {"schema": "haop.drill.rows/1", "id": report.id, "rows": [row._asdict() for row in found]})
+
+
+def _document(drills: History) -> dict[str, object]:
+    return {
+        "schema": "haop.drill.history/1",
+        "drills": [_row(report) for report in drills.reports],
+        "damaged": [{"file": str(path), "reason": reason} for path, reason in drills.damaged.items()],
+    }
+
+
+def _row(report: Report) -> dict[str, object]:
+    application = report.application
+    return {
+        "id": report.id,
+        "at": report.at.isoformat(timespec="milliseconds"),
+        "fault": report.fault,
+        "old_primary": report.old_primary,
+        "new_primary": report.new_primary,
+        "verdict": str(report.verdict.result),
+        "write_recovery_seconds": report.measured.write_recovery_seconds,
+        "application_write_recovery_seconds": application.write_recovery_seconds if application else None,
+        "application_read_recovery_seconds": application.read_recovery_seconds if application else None,
+        "acknowledged_writes": report.measured.acknowledged_writes,
+        "lost_writes": len(report.measured.lost),
+    }
+
+
+def _alert_row(run: AlertRun) -> dict[str, object]:
+    at = run.at.isoformat(timespec="milliseconds")
+    return {"at": at, "alert": run.alert, "verdict": str(run.verdict), "reason": run.reason}

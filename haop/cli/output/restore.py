@@ -1,0 +1,80 @@
+"""The results of `haop restore`, `copy` and `up --from-backup`."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from haop.backup.recovery import Recovery
+from haop.backup.tables import RestoredTables, TableSelection
+from haop.cli.output import Result, styled
+from haop.cli.output.cluster import started
+from haop.cli.output.console import warn
+from haop.cluster import Cluster
+from haop.model.config.spec import ClusterSpec
+from haop.operations.status import Assessment
+
+_NAMES_SHOWN = 20
+
+
+def recovered(recovery: Recovery, *, shown: Sequence[str] = (), err: bool = False) -> Result:
+    """What was restored, after the warnings that are not `shown` yet; with `err`, on standard error."""
+    warnings = [partial(warn, remark, None) for remark in recovery.remarks if remark not in shown]
+    choice = recovery.choice
+    return Result([*warnings, styled(f"restored {choice.summary}, from backup {choice.backup.id}", err=err)])
+
+
+def replaced(cluster: Cluster, assessment: Assessment, old_data: str | None) -> Result:
+    return started(cluster, assessment, *filter(None, [old_data]))
+
+
+def copied(cluster: Cluster, assessment: Assessment) -> Result:
+    where = f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes"
+    return started(cluster, assessment, where)
+
+
+def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery) -> str:
+    what = selection if selection.database == spec.database else f"{selection} of the database {selection.database}"
+    return f"plan: copy {what} from {recovery.choice.summary}, with backup {recovery.choice.backup.id}"
+
+
+def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> Result:
+    """What was restored, what was left out, and the next steps."""
+    lines = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
+    if selection.database != spec.database or selection.role:
+        lines.append(f"  in the database {selection.database}, owned by {restored.owner}")
+    return Result([*lines, *_contents(restored), *_next_steps(restored)])
+
+
+def _contents(restored: RestoredTables) -> list[str]:
+    manifest = restored.manifest
+    others = [each for each in manifest.objects if each.whole and not (each.kind == "TABLE" and each.asked)]
+    words = {"ROUTINE": "function"}
+    lists = {
+        "also restored": [f"{words.get(each.kind, each.kind.lower())} {each.home}.{each.name}" for each in others],
+        "extensions created": [f"{name} in {schema}" for name, schema in manifest.extensions.items()],
+        "unchanged, so today's are used": manifest.reused,
+        **{f"not restored: {kind}": names for kind, names in restored.left_out.items()},
+    }
+    return [f"  {title}: {_abbreviate(names)}" for title, names in lists.items() if names]
+
+
+def _next_steps(restored: RestoredTables) -> list[str]:
+    move_back, schemas = restored.move_back, ", ".join(restored.manifest.schemas)
+    lines = []
+    if move_back.statements:
+        subjects = _abbreviate([f"{each.home}.{each.name}" for each in move_back.subjects], limit=3)
+        words = "is gone, move it" if len(move_back.subjects) == 1 else "are gone, move them"
+        lines.append(f"  if {subjects} {words} back:   {' '.join(move_back.statements)}")
+    if move_back.renamed:
+        lines.append(f"  that line renames, because the names are taken: {_abbreviate(move_back.renamed)}")
+    if move_back.stuck:
+        lines.append(
+            f"  after that move, keep {schemas}: it has operators whose names are taken: {_abbreviate(move_back.stuck)}"
+        )
+    if (role := restored.owner) in restored.manifest.schemas:
+        statements = f"REASSIGN OWNED BY {role} TO <role>; DROP OWNED BY {role}; DROP ROLE {role};"
+        lines.append(f"  {role} is a new role without login; to choose the owner:  {statements}")
+    return [*lines, f"  when you have what you need:  DROP SCHEMA {schemas} CASCADE;"]
+
+
+def _abbreviate(names: Sequence[str], limit: int = _NAMES_SHOWN) -> str:
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")

@@ -1,0 +1,63 @@
+"""The results of `haop init`, `join` and `render`."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from shlex import quote
+
+from rich.text import Text
+
+from haop.cli.output import Part, Result, styled, verbatim
+from haop.model.text import escape_controls
+from haop.operations.init import ALLOW_REMARK, InitResult
+from haop.operations.join import Joined
+from haop.operations.render import Rendering, summary
+from haop.project import Project
+
+
+def initialised(done: InitResult, directory: Path) -> Result:
+    root, spec = done.project.root, done.project.spec
+    if not done.created:
+        return Result([Text(f"{root} is already a project; nothing changed")])
+    ports = ", ".join(f"{node.name} on {node.port}" for node in spec.nodes)
+    head = f"{root}: cluster '{spec.name}', PostgreSQL {spec.postgres}, {spec.runtime}, {spec.durability}, {ports}"
+    lines: list[Part] = [Text(head)]
+    if spec.sizing:
+        lines.append(f"sized for this machine: {', '.join(map(' '.join, spec.sizing.items()))}")
+    if spec.hosts and len(spec.hosts.machines) > 1:
+        lines.append(ALLOW_REMARK)
+    if done.runtime_reason:
+        lines.append(f"runtime {spec.runtime}: {done.runtime_reason}")
+    step = "" if directory == Path() else f"cd {quote(str(directory))} && "
+    last = Text(f"settings: haop.toml; passwords: .env; next: {step}haop up")
+    return Result([*lines, *git_clean_warning(done.project), last])
+
+
+def git_clean_warning(project: Project) -> Iterator[Part]:
+    """`git clean -x` deletes passwords and data; printed by `init` and by the first `up`."""
+    if project.repository:
+        content = "passwords, certificates" + ("" if project.spec.deployment.in_containers else " and all databases")
+        danger = f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})"
+        hint = "use git clean -fdx -e .env -e .haop; or move both out of the repository (docs/getting-started.md)"
+        yield styled(danger, "yellow", err=True)
+        yield styled(f"  hint: {hint}", "dim", err=True)
+
+
+def joined(done: Joined, working_folder: Path) -> Result:
+    root, spec = done.project.root, done.project.spec
+    if service := spec.hosts and spec.adopted_service:
+        return Result([Text(f"on this machine {service} leads to {spec.name}; next: docker compose up --detach")])
+    if done.host:
+        return Result([Text(f"read .env and the cluster's authority from {done.host}; next: haop status")])
+    files = f"wrote {summary(done.written)}" if done.written else "no file was missing"
+    step = "" if root == working_folder.resolve() else f"cd {quote(str(root))} && "
+    return Result([f"{root}: cluster '{spec.name}', {files}; next: {step}haop status"])
+
+
+def rendered(changes: Rendering, *, check: bool) -> Result:
+    text: Part = "stack/ is up to date"
+    if changes.stale and check:
+        text = verbatim(escape_controls("".join(changes.diffs.values())) or "stack/ is up to date", end="")
+    elif changes.stale:
+        text = Text(f"stack/: wrote {summary(changes.diffs)}")
+    document = {"schema": "haop.render/1", "stale": changes.stale and check, "changed": dict(changes.diffs)}
+    return Result([text], document, 3 if check and changes.stale else 0)
