@@ -9,35 +9,13 @@ from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
 from haop.model.settings import ARCHIVE
-from haop.operations import render, sizing, status, switchover
+from haop.operations import render, sizing, status
 from haop.project import applied
 from haop.project.audit import audited
-from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _STREAMING_SECONDS = 60.0
-
-
-def restart(cluster: Cluster, node: str | None, operator: Operator, *, is_rolling: bool) -> status.Assessment:
-    """Restart one node, or all; asks first if clients would notice."""
-    if node and is_rolling:
-        raise Refused("--rolling restarts all nodes, not a single one", hint="omit --rolling or the node")
-    if is_rolling:
-        for finding in switchover.warnings_of_restart(cluster):
-            operator.warn(finding.message, finding.hint)
-        operator.confirm("Restart the standbys, switch over, restart the old primary?")
-        rolling(cluster, operator, prepare(cluster, operator))
-    elif node:
-        if is_primary(cluster, node):
-            operator.confirm(f"Restart the primary {node}? Clients are disconnected until it is back.")
-        prepare(cluster, operator)
-        restart_node(cluster, node, operator)
-    else:
-        operator.confirm("Restart all nodes? Clients are disconnected until they are back.")
-        prepare(cluster, operator)
-        restart_all(cluster, operator)
-    return status.observe(cluster)
 
 
 def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:

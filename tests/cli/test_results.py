@@ -26,12 +26,8 @@ def violations(source):
             if name := PRINTERS & {getattr(node, field, None) for field in ("id", "attr", "name")}:
                 yield f"line {node.lineno}: {name.pop()}"
             if isinstance(node, ast.If | ast.IfExp) and "as_json" in ast.unparse(node.test):
-                is_statement = isinstance(node, ast.If)
-                if (
-                    not is_statement
-                    or node.orelse
-                    or any(word in ast.unparse(node) for word in ("show", "return", "echo"))
-                ):
+                prints = any(word in ast.unparse(node) for word in ("show", "return", "echo"))
+                if isinstance(node, ast.IfExp) or node.orelse or prints:
                     yield f"line {node.lineno}: branch on as_json"
 
 

@@ -131,10 +131,10 @@ def restart(
       haop restart --rolling --yes
     """
     from haop.cli.output.status import result
-    from haop.operations.restart import restart as operation
+    from haop.operations.restart_request import run
 
     cluster = open_cluster(ctx, changing="restart")
-    show(result(cluster.project.spec, operation(cluster, node, Terminal(yes), is_rolling=rolling)), as_json)
+    show(result(cluster.project.spec, run(cluster, node, Terminal(yes), rolling=rolling)), as_json)
 
 
 def down(
