@@ -119,7 +119,7 @@ def promote(
         terminal.confirm_in_person(plan.question)
     elif plan.question:
         terminal.confirm(plan.question)
-    show(results.promoted(*promotion.run(cluster, plan, terminal)), as_json)
+    show(results.promoted(*promotion.run(cluster, plan, terminal), plan), as_json)
 
 
 def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = False) -> None:

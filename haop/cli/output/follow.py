@@ -1,14 +1,17 @@
 """The results of `haop follow`, `promote` and `drill follower`."""
 
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
+from itertools import chain
 
-from haop.cli.output import Result
-from haop.cli.output.cluster import started
+from haop.cli.output import Result, styled
+from haop.cli.output.cluster import connection_lines, started
+from haop.cli.output.status import status
 from haop.cluster import Cluster
 from haop.follow.drill import Proof
 from haop.follow.findings import moment
-from haop.model.text import elapsed_seconds, seconds
+from haop.follow.promotion import Plan, Way
+from haop.model.text import elapsed_seconds, one_line, seconds
 from haop.move.services import NEW_REPOSITORY_FINDINGS
 from haop.operations.status import Assessment
 
@@ -22,10 +25,28 @@ def ended(peer: str | None, is_told: bool) -> Result:
     return Result([text], {"schema": "haop.follow/1", "done": True, "ended": bool(peer), "other_machine_told": is_told})
 
 
-def promoted(cluster: Cluster, assessment: Assessment) -> Result:
+def promoted(cluster: Cluster, assessment: Assessment, plan: Plan) -> Result:
+    """The new status. An open loss is no failure of this command, so it is named last, with what remains to do."""
+    spec, primary = cluster.project.spec, assessment.status.primary
     start = "this machine takes the writes; start the application in its folder: docker compose up --detach"
-    before = [start] if cluster.project.spec.adopted_service else []
-    return started(cluster, assessment, *before, tolerated=NEW_REPOSITORY_FINDINGS)
+    before = [start] if spec.adopted_service else []
+    usual = started(cluster, assessment, *before, tolerated=NEW_REPOSITORY_FINDINGS)
+    lost = [finding for finding in assessment.findings if finding.code == "commits-lost"]
+    if not (lost and primary) or assessment.refused_writes:
+        return usual
+    others = replace(assessment, findings=tuple(finding for finding in assessment.findings if finding not in lost))
+    steps = [
+        *(["start the application in its folder: docker compose up --detach"] if spec.adopted_service else []),
+        *([] if plan.way in {Way.PLANNED, Way.RESUME} else [f"on {plan.peer}, as soon as it runs: haop follow"]),
+        "find out what your application must write again, then: haop acknowledge",
+    ]
+    ending = [
+        styled(f"\npromoted: {primary.name} on this machine takes the writes", "bold green"),
+        *(one_line(finding.message) for finding in lost),
+        "the cluster counts as degraded until you acknowledge the loss; next:",
+        *(f"  {number}. {step}" for number, step in enumerate(steps, 1)),
+    ]
+    return usual._replace(text=chain([status(spec, others)], connection_lines(cluster), ending))
 
 
 def drilled(proof: Proof) -> Result:

@@ -1,0 +1,55 @@
+"""What `haop promote --accept-loss` prints after it has succeeded."""
+
+from types import SimpleNamespace
+
+import pytest
+import typer
+
+from haop.cli.output import follow, show
+from haop.follow.promotion import Plan, Way
+from haop.model.finding import Finding, Severity
+from haop.model.health import Health
+from haop.operations.status import Assessment
+from tests.observed import cluster, haop_toml, primary, standby
+
+pytestmark = pytest.mark.quick
+
+LOST = Finding(code="commits-lost", severity=Severity.ERROR, message="acknowledged writes may be lost: on first")
+FULL = Finding(code="disk-full", severity=Severity.ERROR, message="the disk of db2 is full")
+
+
+@pytest.fixture
+def printed(monkeypatch, capsys):
+    monkeypatch.setattr(follow, "connection_lines", lambda _: ["connect:"])
+
+    def run(*findings, refused=(), as_json=False):
+        status = cluster(primary("db1"), standby("db2"))
+        assessment = Assessment(status, findings, Health.DEGRADED, {}, refused_writes=refused)
+        promoted = SimpleNamespace(project=SimpleNamespace(spec=haop_toml()))
+        with pytest.raises(typer.Exit) as ended:
+            show(follow.promoted(promoted, assessment, Plan(Way.ALONE, "first")), as_json)
+        assert ended.value.exit_code == 3
+        return capsys.readouterr().out
+
+    return run
+
+
+def test_accepted_loss_ends_with_the_success_and_what_remains(printed):
+    text = printed(LOST)
+    assert "error:" not in text
+    assert text.splitlines()[-5:] == [
+        "promoted: db1 on this machine takes the writes",
+        LOST.message,
+        "the cluster counts as degraded until you acknowledge the loss; next:",
+        "  1. on first, as soon as it runs: haop follow",
+        "  2. find out what your application must write again, then: haop acknowledge",
+    ]
+
+
+def test_other_errors_stay_errors_and_json_keeps_the_loss(printed):
+    assert f"error: {FULL.message}" in printed(LOST, FULL)
+    assert '"commits-lost"' in printed(LOST, as_json=True)
+
+
+def test_no_success_is_claimed_while_writes_are_refused(printed):
+    assert "promoted:" not in printed(LOST, FULL, refused=(FULL,))
