@@ -315,6 +315,15 @@ def _choose_runtime() -> _RuntimeChoice:
     return _RuntimeChoice("compose", f"Docker {version} is running; to run without containers: --runtime local")
 
 
+def runs_only_in_containers() -> bool:
+    """Whether Docker Compose works here, while no PostgreSQL that haop runs is installed."""
+    try:
+        _installed_major(InitOptions())
+    except Refused:
+        return _choose_runtime().runtime == "compose"
+    return False
+
+
 def newest_image(major: int | None) -> int:
     """This major version; else the newest released one, if possible with a local official image."""
     if major:

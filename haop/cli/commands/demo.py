@@ -30,8 +30,9 @@ def demo(
     ctx: typer.Context,
     keep: Annotated[bool, typer.Option("--keep", help="Leave the cluster running, and print its folder.")] = False,
     runtime: Annotated[
-        Literal["local", "compose"], typer.Option(help="local: processes, without Docker; compose: containers.")
-    ] = "local",
+        Literal["local", "compose"] | None,
+        typer.Option(help="local: processes; compose: containers. Default: local if PostgreSQL is installed."),
+    ] = None,
     web: Annotated[
         bool,
         typer.Option("--web", help="Also run a Django application and request its pages. Only with --runtime local."),
@@ -50,7 +51,9 @@ def demo(
     """
     from haop.cli.commands import cluster, logs, setup, status
     from haop.cli.drill import commands
+    from haop.operations.init import runs_only_in_containers
 
+    runtime = runtime or ("compose" if not web and runs_only_in_containers() else "local")
     start_step = partial(_start_step, ctx)
     if web:
         _require_web(runtime)
