@@ -38,13 +38,16 @@ def explanations() -> list[Explanation]:
 
 
 def explain(typed: str) -> list[Explanation]:
-    """The explanations of a code. Case does not matter, and a space or an underscore counts as a hyphen.
+    """The explanations of a code, or of the findings of an alert.
+
+    Case does not matter, and a space or an underscore counts as a hyphen.
 
     Raises:
         Refused: there is no such code; the hint names the nearest.
     """
     known, wanted = explanations(), _key(typed)
-    if found := [entry for entry in known if _key(entry.code) == wanted]:
+    raising = {it.code for it in catalogue.of_status().values() if wanted in (_key(rule.name) for rule in it.alerts)}
+    if found := [it for it in known if _key(it.code) == wanted or (it.chapter == STATUS and it.code in raising)]:
         return found
     codes = {_key(entry.code): entry.code for entry in known}
     containing = [key for key in codes if wanted and wanted in key]

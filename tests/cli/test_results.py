@@ -13,15 +13,12 @@ from haop.cli.output import Result, show, show_stream, styled, verbatim
 pytestmark = pytest.mark.quick
 
 COMMANDS = sorted(path for folder in ("commands", "drill") for path in Path(cli.__file__).parent.glob(f"{folder}/*.py"))
-PRINTERS = {"OUT", "dumps", "print_document", "print_json", "print_line", "print_plain"}
-EXCEPTIONS = {"explain"}
+PRINTERS = {"OUT", "dumps", "print_document", "print_line", "print_plain"}
 
 
 def violations(source):
     """Names that print by themselves, and branches on `as_json` that print. A refusal of options may test it."""
     for definition in ast.parse(source).body:
-        if getattr(definition, "name", None) in EXCEPTIONS:
-            continue
         for node in ast.walk(definition):
             if name := PRINTERS & {getattr(node, field, None) for field in ("id", "attr", "name")}:
                 yield f"line {node.lineno}: {name.pop()}"

@@ -3,8 +3,8 @@
 import re
 from pathlib import Path
 
+from haop.doctor.check import CheckOutcome
 from haop.doctor.examination import examine
-from haop.model.diagnosis import CheckOutcome
 from haop.project import load
 from tests import support
 from tests.compose import stacks

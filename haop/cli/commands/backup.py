@@ -115,7 +115,7 @@ def verify(
 def keep(ctx: typer.Context, backup: IdArgument) -> None:
     """Never remove a backup, however old it is.
 
-    Once it is older than `keep`, the WAL after it is removed: haop restore --to-name BACKUP then restores its moment.
+    Once it is older than `keep`, the WAL after it is removed: haop restore --to-name BACKUP then restores it alone.
 
     \b
     Examples:
@@ -168,7 +168,7 @@ def restore_point(
     ctx: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NAME", help="Letters, digits, dots, dashes, underscores.")],
 ) -> None:
-    """Name this moment, to restore it later: before a migration, for example.
+    """Name this point in time, to restore it later: before a migration, for example.
 
     \b
     Examples:

@@ -159,7 +159,7 @@ def dsn(
         str | None,
         typer.Option(
             metavar="FILE",
-            help="For another machine: print a shell script that writes the authority's certificate to FILE there, "
+            help="For another machine: print a shell script that writes the CA's certificate to FILE there, "
             "and prints the string.",
         ),
     ] = None,

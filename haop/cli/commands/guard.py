@@ -129,7 +129,7 @@ def install(
     restarts a guard that was killed. Without systemd, or if lingering is not allowed, it adds an @reboot line to the
     crontab of the project's owner.
 
-    The guard gets this command's variables for Docker, PostgreSQL's programs and proxies, from a file that only its
+    The guard gets this command's variables for Docker, PostgreSQL's binaries and proxies, from a file that only its
     owner can read. After they change: haop guard uninstall, then this command again.
 
     \b

@@ -71,7 +71,7 @@ def restore(
     dry_run: DryRunOption = False,
     yes: YesOption = False,
 ) -> None:
-    """Restore a table, or the whole cluster, as it was at a moment.
+    """Restore a table, or the whole cluster, as it was at a point in time.
 
     With --table or --schema, current data do not change: the tables appear in a new schema to copy from.
     Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
@@ -81,7 +81,7 @@ def restore(
     nothing.
 
     \b
-    Exit codes: 0 done, 1 failed, 2 refused (the moment cannot be restored; not confirmed), 3 done, but the status has
+    Exit codes: 0 done, 1 failed, 2 refused (the target cannot be restored; not confirmed), 3 done, but the status has
     warnings, 4 no primary.
 
     \b
@@ -123,7 +123,7 @@ def copy(
     ] = None,
     image: Annotated[str | None, typer.Option(help="Image of that version; default: the official one.")] = None,
     pg_bindir: Annotated[
-        Path | None, typer.Option(help="Folder of that version's programs; default: detected.")
+        Path | None, typer.Option(help="Folder of that version's binaries; default: detected.")
     ] = None,
     accept_loss: AcceptLossOption = False,
     yes: YesOption = False,

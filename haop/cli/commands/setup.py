@@ -57,7 +57,7 @@ def init(
         int | None, typer.Option(min=1024, max=65500, help="Port of the first node; default: free ports from 5432.")
     ] = None,
     pg_bindir: Annotated[
-        Path | None, typer.Option(help="Folder of PostgreSQL's programs (or HAOP_PG_BINDIR); default: detected.")
+        Path | None, typer.Option(help="Folder of PostgreSQL's binaries (or HAOP_PG_BINDIR); default: detected.")
     ] = None,
     backup: BackupOption = None,
 ) -> None:
@@ -113,7 +113,7 @@ def join(
     the project gets a sub-folder with the cluster's name.
 
     Over several hosts, run it in a copy of the project folder, as git has it. It reads what git does not hold, .env and
-    the keys of the cluster's authority, over ssh from one of the hosts, and admits this machine's address in
+    the keys of the cluster's CA, over ssh from one of the hosts, and admits this machine's address in
     pg_hba.conf. In a copy of an adopted application's folder it also provides the database service on this machine.
 
     \b

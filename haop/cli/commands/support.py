@@ -33,34 +33,10 @@ def explain(
       haop explain start-here
       haop explain
     """
-    import itertools
-    import re
-    import shutil
-    import textwrap
+    from haop.catalogue.explanations import explain, explanations
+    from haop.cli.output import explain as results
 
-    from haop.catalogue import explanations as manual
-    from haop.cli.output.console import print_json
-    from haop.monitoring import alerts
-
-    found = manual.explanations()
-    if code:
-        typed = " ".join(code)
-        selectors = alerts.BY_NAME[typed].selectors if typed in alerts.BY_NAME else ()
-        patterns = [each.code for each in selectors if each.code != ".*"]
-        found = [e for e in found if any(re.fullmatch(each, e.code) for each in patterns)] or manual.explain(typed)
-    width = max(min(shutil.get_terminal_size().columns, 100), 20)
-    if as_json:
-        entries = [{"code": e.code, "chapter": e.chapter, "page": e.page, "markdown": e.markdown} for e in found]
-        print_json({"explanations": entries})
-        return
-    if code:
-        parts = [(f"{entry.code}: {entry.chapter[0].lower()}{entry.chapter[1:]}", entry.text(width)) for entry in found]
-    else:
-        parts = []
-        for chapter, entries_of in itertools.groupby(sorted(found, key=lambda e: e.chapter), lambda e: e.chapter):
-            codes = "  ".join(sorted(entry.code for entry in entries_of))
-            parts.append((chapter, textwrap.fill(codes, width, break_on_hyphens=False, break_long_words=False)))
-    typer.echo("\n\n".join(f"{typer.style(title, bold=True)}\n\n{text}" for title, text in parts))
+    show(results.sections(explain(" ".join(code))) if code else results.index(explanations()), as_json)
 
 
 def report(

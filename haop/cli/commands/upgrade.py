@@ -29,7 +29,7 @@ def upgrade(
         str | None, typer.Option(metavar="LOCALE", help="With --by-dump: the LC_CTYPE of databases that have C.")
     ] = None,
     image: Annotated[str | None, typer.Option(help="The new image, if it is not the official one.")] = None,
-    bindir: Annotated[str | None, typer.Option(metavar="DIR", help="The new programs, for local processes.")] = None,
+    bindir: Annotated[str | None, typer.Option(metavar="DIR", help="The new binaries, for local processes.")] = None,
     back: Annotated[bool, typer.Option("--back", help="Return to the old version, without the newer writes.")] = False,
     finish: Annotated[bool, typer.Option("--finish", help="Delete the data of the other version.")] = False,
     yes: YesOption = False,
@@ -40,8 +40,8 @@ def upgrade(
     The rehearsal says what would fail, and how long writes will stop. The old data are kept as the way back, until
     --finish. After an interruption, repeat the command, or use --back.
 
-    Without --to: pull the image, or take the installed programs, and restart one node after the other. Indexes that
-    the new programs sort differently are named first, and rebuilt. With --by-dump and without --to, dump and restore
+    Without --to: pull the image, or take the installed binaries, and restart one node after the other. Indexes that
+    the new binaries sort differently are named first, and rebuilt. With --by-dump and without --to, dump and restore
     the cluster into its own version: for another C library, or with --ctype for a locale that knows Unicode.
 
     \b

@@ -20,7 +20,6 @@ from rich.spinner import Spinner
 from rich.style import Style
 from rich.text import Text
 
-from haop.cli.json_output import print_document
 from haop.cli.terminal import screen_width, wrapped_for
 from haop.model.service import LogLine
 from haop.model.text import escape_controls
@@ -95,11 +94,6 @@ def start_following() -> None:
 def warn(message: str, hint: str | None) -> None:
     """Write a warning to standard error, also with --quiet: the command has left something undone."""
     sys.stderr.write(escape_controls(f"warning: {message}\n" + (f"hint:    {hint}\n" if hint else "")))
-
-
-def print_json(document: Any) -> None:
-    """Write one JSON document to standard output."""
-    print_document(document)
 
 
 def print_line(document: Any) -> None:

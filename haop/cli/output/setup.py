@@ -47,7 +47,7 @@ def joined(done: Joined, working_folder: Path) -> Result:
     if service := spec.hosts and spec.adopted_service:
         return Result([Text(f"on this machine {service} leads to {spec.name}; next: docker compose up --detach")])
     if done.host:
-        return Result([Text(f"read .env and the cluster's authority from {done.host}; next: haop status")])
+        return Result([Text(f"read .env and the cluster's CA from {done.host}; next: haop status")])
     files = f"wrote {summary(done.written)}" if done.written else "no file was missing"
     step = "" if root == working_folder.resolve() else f"cd {quote(str(root))} && "
     return Result([f"{root}: cluster '{spec.name}', {files}; next: {step}haop status"])

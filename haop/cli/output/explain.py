@@ -1,0 +1,34 @@
+"""The result of `haop explain`."""
+
+import shutil
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+import typer
+
+from haop.catalogue.explanations import Explanation
+from haop.cli.output import Result, verbatim
+from haop.model.wrapping import wrap
+
+
+def sections(found: Sequence[Explanation]) -> Result:
+    """The whole text of each."""
+    titled = ((f"{each.code}: {each.chapter[0].lower()}{each.chapter[1:]}", each.text(_width())) for each in found)
+    return _result(found, titled)
+
+
+def index(found: Sequence[Explanation]) -> Result:
+    """Only the codes, by chapter."""
+    chapters = groupby(sorted(found, key=lambda each: each.chapter), lambda each: each.chapter)
+    lines = ((title, " ".join(sorted(each.code for each in entries))) for title, entries in chapters)
+    return _result(found, ((title, wrap(codes, _width(), hang=0)) for title, codes in lines))
+
+
+def _result(found: Sequence[Explanation], parts: Iterator[tuple[str, str]]) -> Result:
+    text = "\n\n".join(f"{typer.style(title, bold=True)}\n\n{body}" for title, body in parts)
+    entries = [{"code": it.code, "chapter": it.chapter, "page": it.page, "markdown": it.markdown} for it in found]
+    return Result([verbatim(text)], {"explanations": entries})
+
+
+def _width() -> int:
+    return max(min(shutil.get_terminal_size().columns, 100), 20)
