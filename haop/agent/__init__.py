@@ -9,6 +9,7 @@ In the Patroni image (compose/patroni/Dockerfile):
     fast_failover  a thread of the watcher: ends the lease of a silent host; `votes` decides, `fence` cuts
     pre_promote  with fast_failover: keeps Patroni from promoting a node that has lost the leader key
     etcd      the client of etcd that these share
+    transport  HTTPS to etcd and Patroni, also for haop itself
     rewind    wraps pg_rewind for Patroni
     clone     wraps pg_basebackup for Patroni
     keeper    keeps the WAL that these two discard, and reports lost commits; `diverged_wal` finds that WAL
@@ -17,7 +18,8 @@ In the Patroni image (compose/patroni/Dockerfile):
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
 The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
-programs import no other part of haop; and haop imports only `votes`, `keeper`, and `slots`, which the guard runs, too.
+programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `keeper`,
+`statistics`, and `slots`, which the guard runs, too.
 
 Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:
 the paths of the launchers in /opt/haop, and the keys of watch.json and of `fault.Fault`.

@@ -1,11 +1,13 @@
 """A client for etcd's JSON gateway, with the certificate of this container."""
 
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, Self
+from urllib.parse import urlsplit
 
-import requests
+from haop.agent.transport import RequestFailed, Transport, encoded, tls_context
 
 FILES = Path("/etc/haop")
 _SECONDS = 1.0
@@ -20,28 +22,36 @@ class Entry(NamedTuple):
     revision: int
 
 
-def session() -> requests.Session:
-    """A session that etcd and Patroni accept."""
-    made = requests.Session()
-    made.trust_env = False  # Docker passes proxy variables to containers
-    made.cert = (str(FILES / "node.crt"), str(FILES / "node.key"))
-    made.verify = str(FILES / "ca.crt")
-    return made
+class Session:
+    """Connections that etcd and Patroni accept. Each new one reads the certificates, which `haop up` may renew."""
 
+    def __init__(self) -> None:
+        self._transport = Transport(partial(tls_context, FILES, "node"), keep_alive=True)
 
-def encoded(text: str) -> str:
-    """Base64, which etcd's gRPC gateway requires for keys and values."""
-    return b64encode(text.encode()).decode()
+    def send(
+        self, url: str, path: str, document: Document, seconds: float = _SECONDS, method: str = "POST"
+    ) -> Document:
+        """The answer of the server at `url`. Raises `RequestFailed` if there is none, or it is a refusal."""
+        server = urlsplit(url)
+        try:
+            response = self._transport.request(
+                (server.hostname or "", server.port or 443), method, path, document, seconds
+            )
+        except RequestFailed as error:
+            raise RequestFailed(f"{url} does not answer: {error}") from error
+        if not response.accepted or not isinstance(response.body, dict):
+            raise RequestFailed(f"{url}{path}: status {response.status}: {response.body}")
+        return response.body
 
 
 class Keys:
-    """The keys under one prefix. Each method raises `requests.RequestException` if no member answers."""
+    """The keys under one prefix. Each method raises `RequestFailed` if no member answers."""
 
     def __init__(self, members: Sequence[str], prefix: str) -> None:
         """`members` are URLs, in the order in which they are tried."""
         self.members = members
         self._prefix = prefix
-        self._session = session()
+        self._session = Session()
 
     @classmethod
     def of_patroni(cls, config: Document) -> Self:
@@ -84,12 +94,10 @@ class Keys:
         return encoded(self._prefix + name)
 
     def _transact(self, document: Document) -> Document:
-        problem = requests.RequestException("etcd has no members")
+        problem = RequestFailed("etcd has no members")
         for url in self.members:
             try:
-                answer = self._session.post(f"{url}/v3/kv/txn", json=document, timeout=_SECONDS)
-                answer.raise_for_status()
-                return dict(answer.json())
-            except requests.RequestException as error:
+                return self._session.send(url, "/v3/kv/txn", document)
+            except RequestFailed as error:
                 problem = error
         raise problem

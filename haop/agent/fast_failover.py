@@ -9,10 +9,9 @@ from threading import Event, Thread
 from typing import Any, Literal, TypedDict
 from urllib.parse import urlsplit
 
-import requests
-
 from haop.agent import etcd, fence
 from haop.agent.etcd import Entry
+from haop.agent.transport import RequestFailed
 from haop.agent.votes import CONFIG, LEADER, SYNC, VOTES, Host, Step, Term, View, Vote, decide, may_start
 
 LOG = logging.getLogger("haop")
@@ -70,7 +69,7 @@ def await_cut(keys: etcd.Keys, node: str) -> None:
                 LOG.warning("waiting for the watcher of this host to restore its cut from the former primary")
             elif vote or keys.write({key: ""}, [key], entries):  # a vote from before the reboot may be under way
                 return
-        except requests.RequestException as error:
+        except RequestFailed as error:
             LOG.warning("waiting for etcd: %s", error)
         time.sleep(_IDLE_SECONDS)
 
@@ -103,7 +102,7 @@ class Voter:
         self._settings = settings
         self._node = settings["node"]
         self._keys = etcd.Keys(members, settings["prefix"])
-        self._patroni = etcd.session()
+        self._patroni = etcd.Session()
         api_port, etcd_port = urlsplit(settings["api"]).port, urlsplit(members[0]).port
         assert api_port
         assert etcd_port
@@ -122,7 +121,7 @@ class Voter:
             try:
                 if self._step():
                     continue
-            except requests.RequestException as error:
+            except RequestFailed as error:
                 LOG.info("fast failover: %s", error)  # `haop status` reports an etcd that does not answer
             except Exception as error:  # noqa: BLE001 - no error may stop the thread
                 LOG.warning("fast failover: %s", error)
@@ -206,5 +205,5 @@ class Voter:
 
     def _wake_patroni(self) -> None:
         """Run Patroni's loop: it may be watching etcd on the silent host, and notices that only at its next request."""
-        with suppress(requests.RequestException):
-            self._patroni.patch(f"{self._settings['api']}/config", json={"nothing": None}, timeout=_WAKE_SECONDS)
+        with suppress(RequestFailed):
+            self._patroni.send(self._settings["api"], "/config", {"nothing": None}, _WAKE_SECONDS, "PATCH")

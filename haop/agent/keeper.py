@@ -15,10 +15,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TypeVar
 
-import requests
-
 from haop.agent import diverged_wal, etcd
 from haop.agent.diverged_wal import Diverged, Span, lsn_of
+from haop.agent.transport import RequestFailed
 
 T = TypeVar("T")
 
@@ -107,7 +106,7 @@ def _patiently(request: Callable[[], T]) -> T:
     while True:
         try:
             return request()
-        except requests.RequestException as error:
+        except RequestFailed as error:
             log(f"waiting for etcd, which keeps the record of lost commits: {error}")
             time.sleep(_RETRY_SECONDS)
 

@@ -9,7 +9,7 @@ KEY = "pause-timer"
 
 
 def resume_if_due(keys: Keys) -> bool:
-    """Returns whether it did. Raises `requests.RequestException` if etcd does not answer."""
+    """Returns whether it did. Raises `RequestFailed` if etcd does not answer."""
     found = keys.read("config", KEY)
     config = json.loads(found["config"].value) if "config" in found else {}
     if KEY in found or not config.get(FLAG):

@@ -10,9 +10,8 @@ import logging
 import time
 from contextlib import suppress
 
-import requests
-
 from haop.agent import etcd, start
+from haop.agent.transport import RequestFailed
 from haop.agent.votes import LEADER
 
 LOG = logging.getLogger("haop")
@@ -32,12 +31,12 @@ def await_leader_key(keys: etcd.Keys, node: str) -> None:
     try:
         if has_key():
             return
-    except requests.RequestException:
+    except RequestFailed:
         return
     LOG.warning("etcd does not show this node as the leader: its promotion is held back")
     while True:
         time.sleep(_PAUSE_SECONDS)
-        with suppress(requests.RequestException):
+        with suppress(RequestFailed):
             if has_key():
                 return
 

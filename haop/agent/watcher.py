@@ -15,11 +15,11 @@ from threading import Thread
 from typing import NotRequired, TypedDict
 
 import docker
-import requests
 from docker.models.containers import Container
 
 from haop.agent import fast_failover, pause_timer, reporter, slots, statistics
-from haop.agent.etcd import FILES, Document, Keys, encoded, session
+from haop.agent.etcd import FILES, Document, Keys, Session
+from haop.agent.transport import RequestFailed, encoded
 
 SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
@@ -50,7 +50,7 @@ class Watcher:
         self.etcd = settings["etcd"]
         self.key = encoded(settings["key"])
         self.docker = docker.from_env()
-        self.session = session()
+        self.session = Session()
 
     def run(self) -> None:
         """Check every container, then each container that dies."""
@@ -105,15 +105,13 @@ class Watcher:
         for url in self.etcd:
             try:
                 return self.etcd_post(url, f"kv/{method}", document)
-            except requests.RequestException as error:
-                LOG.info("%s: %s", url, error)
+            except RequestFailed as error:
+                LOG.info("%s", error)
         return {}
 
     def etcd_post(self, url: str, method: str, document: Document, seconds: float = 1) -> Document:
         """Send a request to the gRPC gateway of one etcd member."""
-        answer = self.session.post(f"{url}/v3/{method}", json=document, timeout=seconds)
-        answer.raise_for_status()
-        return dict(answer.json())
+        return self.session.send(url, f"/v3/{method}", document, seconds)
 
 
 def has_exited(container: Container) -> bool:
@@ -150,7 +148,7 @@ def defragment_forever(settings: Settings) -> None:
     while True:
         try:
             defragment(Watcher(settings), encoded(f"/haop-defragment/{settings['project']}"))
-        except (docker.errors.DockerException, requests.RequestException, OSError, LookupError, ValueError) as error:
+        except (docker.errors.DockerException, OSError, LookupError, ValueError) as error:
             LOG.info("defragmentation: %s", error)  # `haop status` reports a member that does not answer
         time.sleep(INTERVAL_SECONDS)
 
@@ -237,6 +235,6 @@ def main() -> None:
     while True:
         try:
             Watcher(settings).run()
-        except (docker.errors.DockerException, requests.RequestException, OSError, ValueError) as error:
+        except (docker.errors.DockerException, OSError, ValueError) as error:
             LOG.warning("%s", error)
         time.sleep(1)

@@ -2,7 +2,7 @@
 
 import json
 import re
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -12,6 +12,7 @@ from itertools import repeat
 from pathlib import Path
 from typing import Any
 
+from haop.agent.transport import encoded
 from haop.errors import ConnectionFailed
 from haop.etcd import https
 from haop.model.config.spec import ClusterSpec
@@ -80,13 +81,13 @@ def read(members: Sequence[Endpoint], tls: Path, key: str) -> dict[str, Any] | N
 
 def get(members: Sequence[Endpoint], tls: Path, key: str) -> str | None:
     """The value of a key; None if there is none."""
-    found = request(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")
+    found = request(members, tls, "kv/range", {"key": encoded(key)}).get("kvs")
     return b64decode(found[0].get("value", "")).decode() if found else None
 
 
 def read_prefix(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
     """The values of all keys under a prefix that ends in a slash, indexed by the rest of the key."""
-    found = request(members, tls, "kv/range", {"key": _base64(prefix), "range_end": _base64(f"{prefix[:-1]}0")})
+    found = request(members, tls, "kv/range", {"key": encoded(prefix), "range_end": encoded(f"{prefix[:-1]}0")})
     return {
         b64decode(each["key"]).decode().removeprefix(prefix): b64decode(each.get("value", "")).decode()
         for each in found.get("kvs", ())
@@ -101,39 +102,39 @@ def write(members: Sequence[Endpoint], tls: Path, key: str, document: Mapping[st
 def put(members: Sequence[Endpoint], tls: Path, key: str, text: str, *, seconds: int | None = None) -> None:
     """Set the value of a key; with `seconds`, etcd deletes it after that time."""
     lease = {"lease": request(members, tls, "lease/grant", {"TTL": seconds})["ID"]} if seconds else {}
-    request(members, tls, "kv/put", {"key": _base64(key), "value": _base64(text), **lease})
+    request(members, tls, "kv/put", {"key": encoded(key), "value": encoded(text), **lease})
 
 
 def put_if(members: Sequence[Endpoint], tls: Path, key: str, text: str, condition: tuple[str, str]) -> bool:
     """Set the value of a key if the key `condition[0]` has the value `condition[1]`. Returns whether it had."""
-    same = {"key": _base64(condition[0]), "target": "VALUE", "result": "EQUAL", "value": _base64(condition[1])}
-    write = {"request_put": {"key": _base64(key), "value": _base64(text)}}
+    same = {"key": encoded(condition[0]), "target": "VALUE", "result": "EQUAL", "value": encoded(condition[1])}
+    write = {"request_put": {"key": encoded(key), "value": encoded(text)}}
     return bool(request(members, tls, "kv/txn", {"compare": [same], "success": [write]}).get("succeeded"))
 
 
 def delete(members: Sequence[Endpoint], tls: Path, key: str) -> None:
     """Delete that key, if there is one."""
-    request(members, tls, "kv/deleterange", {"key": _base64(key)})
+    request(members, tls, "kv/deleterange", {"key": encoded(key)})
 
 
 def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: int, *, renew: bool = False) -> None:
     """Create a key with a lease of `seconds`, unless the key exists. With `renew`, also if it has that text."""
     lease = request(members, tls, "lease/grant", {"TTL": seconds})["ID"]
-    free = {"key": _base64(key), "target": "VERSION", "result": "EQUAL", "version": 0}
-    own = {"key": _base64(key), "target": "VALUE", "result": "EQUAL", "value": _base64(text)}
-    write = {"request_put": {"key": _base64(key), "value": _base64(text), "lease": lease}}
+    free = {"key": encoded(key), "target": "VERSION", "result": "EQUAL", "version": 0}
+    own = {"key": encoded(key), "target": "VALUE", "result": "EQUAL", "value": encoded(text)}
+    write = {"request_put": {"key": encoded(key), "value": encoded(text), "lease": lease}}
     otherwise = [{"request_txn": {"compare": [own], "success": [write]}}] if renew else []
     request(members, tls, "kv/txn", {"compare": [free], "success": [write], "failure": otherwise})
 
 
 def release(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:
     """Delete a key if its holder has exited and the key has not changed since. Returns whether the key is gone."""
-    if not (found := request(members, tls, "kv/range", {"key": _base64(key)}).get("kvs")):
+    if not (found := request(members, tls, "kv/range", {"key": encoded(key)}).get("kvs")):
         return True
     if not has_ended(b64decode(found[0]["value"]).decode()):
         return False
-    same = {"key": _base64(key), "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
-    delete = {"request_delete_range": {"key": _base64(key)}}
+    same = {"key": encoded(key), "target": "MOD", "result": "EQUAL", "mod_revision": found[0]["mod_revision"]}
+    delete = {"request_delete_range": {"key": encoded(key)}}
     return bool(request(members, tls, "kv/txn", {"compare": [same], "success": [delete]}).get("succeeded"))
 
 
@@ -146,11 +147,11 @@ def append_journal(
         ConnectionFailed: no member accepts the transaction.
     """
     puts = [
-        {"request_put": {"key": _base64(folder + name), "value": _base64(json.dumps(document))}}
+        {"request_put": {"key": encoded(folder + name), "value": encoded(json.dumps(document))}}
         for name, document in documents.items()
         if name >= oldest
     ]
-    delete = {"request_delete_range": {"key": _base64(folder), "range_end": _base64(folder + oldest)}}
+    delete = {"request_delete_range": {"key": encoded(folder), "range_end": encoded(folder + oldest)}}
     _transact(members, tls, {"success": [delete, *puts]}, _WRITE_SECONDS)
 
 
@@ -161,7 +162,7 @@ def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list
         ConnectionFailed: no member answers.
     """
     ranges = [
-        {"request_range": {"key": _base64(prefix), "range_end": _base64(f"{prefix}~"), "serializable": True}}
+        {"request_range": {"key": encoded(prefix), "range_end": encoded(f"{prefix}~"), "serializable": True}}
         for prefix in prefixes
     ]
     answers = _transact(members, tls, {"success": ranges}, https.SECONDS)["responses"]
@@ -278,7 +279,3 @@ def _mean(metrics: str, name: str) -> float:
     """
     found = dict(re.findall(rf"^{name}_(sum|count) (\S+)$", metrics, re.MULTILINE))
     return float(found.get("sum", 0)) / max(1.0, float(found.get("count", 0)))
-
-
-def _base64(text: str) -> str:
-    return b64encode(text.encode()).decode()

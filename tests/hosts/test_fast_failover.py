@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from haop.agent.etcd import encoded
+from haop.agent.transport import encoded
 from haop.engines.patroni import survey
 from haop.etcd import client
 from haop.model.config.hosts import PACES

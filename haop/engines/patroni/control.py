@@ -12,11 +12,11 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
+from haop.agent.transport import Response
 from haop.engines.nodes import Nodes
 from haop.engines.patroni import services
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client, https
-from haop.etcd.https import Response
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from haop.agent.keeper import commits_waited
 from haop.engines.patroni import survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError
@@ -37,7 +38,6 @@ def report_removed_primaries(nodes: PatroniNodes) -> None:
     removed = marked - {node.name for node in nodes.spec.nodes}
     if not removed or not (primary := nodes.observe().primary):
         return
-    from haop.agent.keeper import commits_waited  # noqa: PLC0415 - loads requests
 
     for name in sorted(removed):
         mark = json.loads(keys[_MARKS + name])

@@ -5,13 +5,13 @@ import subprocess
 from unittest.mock import Mock
 
 import pytest
-import requests
 
 from haop.agent import etcd, pre_promote
+from haop.agent.transport import RequestFailed
 from haop.engines.patroni import services
 
 OWN, OTHER, NONE = {"leader": etcd.Entry("db1", 7)}, {"leader": etcd.Entry("db2", 9)}, {}
-SILENT = requests.ConnectionError()
+SILENT = RequestFailed()
 
 
 @pytest.mark.parametrize("answers", [[OWN], [SILENT], [OTHER, OTHER, OWN], [NONE, SILENT, OTHER, OWN]])

@@ -3,10 +3,9 @@
 from types import SimpleNamespace
 
 import pytest
-import requests
 
 from haop.agent import watcher
-from haop.agent.watcher import encoded
+from haop.agent.transport import RequestFailed, encoded
 
 MEMBERS, KEY, MB = ["etcd1", "etcd2", "etcd3"], "/haop/shop/leader", 2**20
 
@@ -31,7 +30,7 @@ class FakeHost:
 
     def post(self, url, method, document, _seconds=1):
         if url in self.down:
-            raise requests.ConnectionError(url)
+            raise RequestFailed(url)
         self.requests.append((url, method, document))
         return {
             "kv/range": {"kvs": [{"value": encoded(self.leader), "mod_revision": "7"}]} if self.leader else {},
@@ -123,6 +122,6 @@ def test_no_member_is_defragmented_without_the_lock(host):
 
 def test_no_member_is_defragmented_while_another_is_down(host):
     host.sizes["etcd1"], host.down = (100 * MB, MB), {"etcd3"}
-    with pytest.raises(requests.ConnectionError):
+    with pytest.raises(RequestFailed):
         watcher.defragment(host.watcher, "lock")
     assert not host.sent("maintenance/defragment")
