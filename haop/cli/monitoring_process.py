@@ -5,7 +5,6 @@ It exits when its standard input is closed.
 
 import logging
 import sys
-import threading
 import time
 from datetime import datetime
 from functools import partial
@@ -15,9 +14,9 @@ from haop import project
 from haop.cluster import Cluster
 from haop.guard import process
 from haop.model.config.sections import HEARTBEAT
-from haop.monitoring import delivery, server
+from haop.monitoring import delivery, program, server
 from haop.monitoring.config import SOCKET, STATE_FILE, service_name
-from haop.monitoring.notifier import Notifier, start_supervised
+from haop.monitoring.notifier import Notifier
 from haop.monitoring.snapshot import Sampler
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -35,24 +34,29 @@ def main(folder: Path) -> None:
             return time.monotonic() - pages.notifier_seen_at < _NOTIFIER_SECONDS
         return not spec.notify or any(notifier.can_alert() for notifier in notifiers)
 
-    heartbeat = None if spec.follows else cluster.secrets.values.get(HEARTBEAT)  # it would hide the source's silence
-    start_supervised(partial(delivery.send_heartbeats, heartbeat, can_alert))
-    if spec.guard.metrics:
-        start_supervised(partial(server.serve_port, spec.guard.metrics, pages.page))
-    if service_name(spec):
-        start_supervised(partial(server.serve_socket, cluster.project.records / SOCKET, pages.page))
-    elif spec.notify:
-        start_supervised(partial(_notify, cluster, pages, notifiers))
-    sys.stdin.buffer.read()
+    def new_notifier() -> Notifier:
+        notifiers[:] = [_notifier(cluster)]
+        return notifiers[0]
+
+    has_container = bool(service_name(spec))
+    source = program.Source(
+        view=pages,
+        metrics_port=spec.guard.metrics,
+        heartbeat=None if spec.follows else cluster.secrets.values.get(HEARTBEAT),  # it would hide the source's silence
+        can_alert=can_alert,
+        notifier=new_notifier if spec.notify and not has_container else None,
+        servers=[partial(server.serve_socket, cluster.project.records / SOCKET, pages.page)] if has_container else [],
+        await_end=sys.stdin.buffer.read,
+    )
+    program.main(source)
 
 
-def _notify(cluster: Cluster, pages: server.Pages, running: list[Notifier]) -> None:
+def _notifier(cluster: Cluster) -> Notifier:
     recipients = delivery.recipients(delivery.addresses(cluster.secrets.values))
     guard = process.running_guard(cluster.project)  # it may have acted while this process started
     since = datetime.fromisoformat(guard.since) if guard else SYSTEM_CLOCK.now()
     file = cluster.project.records / "guard" / STATE_FILE
-    running[:] = [Notifier(cluster.project.spec.name, recipients, file, since)]
-    running[0].run(pages.observation, threading.Event())
+    return Notifier(cluster.project.spec.name, recipients, file, since)
 
 
 if __name__ == "__main__":

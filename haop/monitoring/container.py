@@ -10,19 +10,18 @@ import logging
 import os
 import socket
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
-from haop.monitoring import alerts, delivery, planned_stop, server
+from haop.monitoring import alerts, delivery, planned_stop, program, server
 from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE, addresses_digest
-from haop.monitoring.notifier import Notifier, start_supervised
+from haop.monitoring.notifier import Notifier
 from haop.monitoring.observation import Observation
 from haop.system import programs
 from haop.system.clock import SYSTEM_CLOCK
@@ -36,12 +35,6 @@ _SECRETS, _STATE = Path("/run/secrets"), Path("/data/haop")
 _TEMPORARY = Path("/dev/shm")  # noqa: S108 - private to the container
 _SOCKET = Path("/guard/socket")
 _STARTING = timedelta(minutes=2)  # for a cluster to start; events of this time before the first start are notified
-
-
-class _Source(Protocol):
-    def observation(self) -> Observation: ...
-
-    def page(self, path: str) -> bytes: ...
 
 
 class _GuardConnection(http.client.HTTPConnection):
@@ -86,32 +79,44 @@ def main() -> None:
     _STATE.mkdir(mode=0o700, exist_ok=True)
     urls, since = _secret("addresses").split(), SYSTEM_CLOCK.now() - _STARTING
     notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since, _election())
-    source = _source(notifier.can_alert)
+    view, port = _view(notifier.can_alert), int(os.environ["HAOP_PORT"])
     (_TEMPORARY / "addresses").write_text(addresses_digest(urls), encoding="utf-8")
-    start_supervised(partial(delivery.send_heartbeats, _secret("heartbeat"), notifier.can_alert))
-    if port := int(os.environ["HAOP_PORT"]):
-        nodes = dict(node.split("=") for node in os.environ["HAOP_NODES"].split())
-        start_supervised(partial(server.serve_port, port + METRICS_OFFSET, source.page))
-        start_supervised(partial(_run_prometheus, port, nodes))
-        for index, address in enumerate(nodes.values()):
-            start_supervised(partial(_run_exporter, port + EXPORTER_OFFSET + index, address))
-    _await_start(source)
-    notifier.run(source.observation, threading.Event())
+
+    def once_started() -> Notifier:
+        _await_start(view)
+        return notifier
+
+    source = program.Source(
+        view=view,
+        metrics_port=port + METRICS_OFFSET if port else None,
+        heartbeat=_secret("heartbeat"),
+        can_alert=notifier.can_alert,
+        notifier=once_started,
+        servers=_servers(port) if port else (),
+    )
+    program.main(source)
 
 
-def _await_start(source: _Source) -> None:
+def _servers(port: int) -> list[Callable[[], None]]:
+    """Prometheus, and an exporter for each node."""
+    nodes = dict(node.split("=") for node in os.environ["HAOP_NODES"].split())
+    exporters = (partial(_run_exporter, *each) for each in enumerate(nodes.values(), start=port + EXPORTER_OFFSET))
+    return [partial(_run_prometheus, port, nodes), *exporters]
+
+
+def _await_start(view: program.View) -> None:
     """`haop up` starts this container before the nodes and the guard: that is no outage, unless it lasts."""
 
     def has_started() -> bool:
         with suppress(HaopError, OSError):
-            return source.observation().primary is not None or isinstance(source, _Guard)  # the guard starts last
+            return view.observation().primary is not None or isinstance(view, _Guard)  # the guard starts last
         return False
 
     with suppress(DeadlineExceeded):
         wait_until(has_started, deadline=_STARTING.total_seconds(), pause=1, waiting_for="the cluster to start")
 
 
-def _source(can_alert: Callable[[], bool]) -> _Source:
+def _view(can_alert: Callable[[], bool]) -> program.View:
     if _SOCKET.parent.is_dir():
         return _Guard(can_alert)
     from haop.monitoring import hosts  # noqa: PLC0415 - loads Docker's and Patroni's clients
