@@ -1,46 +1,18 @@
-"""The ledger: every client operation and cluster event of a drill, its file format, and the transaction checks.
+"""What a drill records: every operation of its clients, and the events of the cluster.
 
 All times are seconds of the monotonic clock. Operations are stored in columns, not objects: ten million need 250 MB.
-The ledger is saved as gzip-compressed JSON lines, so that a drill can be evaluated again.
 """
 
-import gzip
-import json
-import math
-import zlib
 from array import array
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from enum import StrEnum
-from io import BytesIO
-from itertools import chain, combinations, compress, count
+from itertools import chain, compress, count
 from operator import and_
-from pathlib import Path
-from typing import Any, NamedTuple
-from zlib import crc32
-
-from haop.errors import HaopError
-from haop.system import state_file
-
-SCHEMA = "haop.drill.ledger/2"
-_PLAIN_FIELDS = (
-    "old_primary",
-    "target",
-    "fails_over",
-    "fault_at",
-    "cut_short",
-    "promoted_at",
-    "redundant_at",
-    "ended_at",
-    "unexpected",
-    "balances",
-    "doubts",
-)
+from typing import NamedTuple
 
 TRANSACTION_PACE_SECONDS = 0.02
-_MAX_IMBALANCE = 10**9
-_IDS_PER_LIST_GROUP = 320  # ids that share three lists; longer lists would take too long to read
 
 
 class Outcome(StrEnum):
@@ -289,161 +261,3 @@ class Restoration:
             yield f"the restored copy lacks {self.missing} of {self.expected} writes from before the target"
         if self.surplus:
             yield f"the restored copy has {self.surplus} writes from after the target"
-
-
-def store(path: Path, ledger: Ledger) -> None:
-    """Write the ledger atomically.
-
-    The first line has everything but the operations. Each client follows with a header line and one line per
-    operation: begun, ended, outcome, server, error, whether the row was read back, LSN.
-    """
-    packed = BytesIO()
-    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=6, mtime=0) as file:
-        for line in _encode(ledger):
-            file.write(json.dumps(line, separators=(",", ":")).encode() + b"\n")
-    state_file.replace(path, packed.getvalue(), mode=0o600)  # contains the bodies of failed pages
-
-
-def load(path: Path) -> Ledger:
-    """Read a stored ledger.
-
-    Raises:
-        HaopError: the file is missing or corrupt.
-    """
-    try:
-        with gzip.open(path, "rt", encoding="utf-8") as file:
-            return _decode(map(json.loads, file))
-    except (
-        OSError,
-        EOFError,
-        zlib.error,
-        ValueError,
-        TypeError,
-        AttributeError,
-        LookupError,
-        ArithmeticError,
-        StopIteration,
-        RecursionError,
-    ) as error:
-        reason = getattr(error, "strerror", None) or "it is damaged"
-        raise HaopError(f"cannot read the drill's history {path}: {reason}") from error
-
-
-def _encode(ledger: Ledger) -> Iterator[Any]:
-    yield {
-        "schema": SCHEMA,
-        **{name: getattr(ledger, name) for name in _PLAIN_FIELDS},
-        "witnesses": ledger.witnesses,
-        "moments": [asdict(moment) for moment in ledger.moments],
-        "pages": [asdict(page) for page in ledger.pages],
-        "write_targets": [asdict(target) for target in ledger.write_targets],
-        "lists": ledger.lists,
-        "read": ledger.read,
-    }
-    for role, logs in _logs_by_role(ledger).items():
-        for log in logs:
-            yield {"client": log.client, "role": role, "ids": log.ids, "pace": log.pace}
-            for each in log:
-                times = round(each.begun, 6), round(each.ended, 6)
-                yield [*times, each.outcome, each.node, each.error, int(each.survived), each.lsn]
-
-
-def _logs_by_role(ledger: Ledger) -> dict[str, list[Log]]:
-    rows = [log for log in ledger.writers if log not in ledger.transaction_writers]
-    return {
-        "writer": rows,
-        "transaction writer": ledger.transaction_writers,
-        "pinned": [ledger.pinned],
-        "reader": ledger.readers,
-        "idle": [ledger.idle],
-        "script": ledger.scripts,
-    }
-
-
-def _decode(lines: Iterator[Any]) -> Ledger:
-    first = next(lines)
-    if first["schema"] != SCHEMA:
-        raise ValueError(first["schema"])
-    for name in ("fault_at", "ended_at"):
-        float(first[name])
-    ledger = Ledger(
-        witnesses=[Source(each) for each in first["witnesses"]],
-        **{name: first[name] for name in _PLAIN_FIELDS},
-        moments=[ClusterEvent(**{**moment, "source": Source(moment["source"])}) for moment in first["moments"]],
-        pages=[Page(**page) for page in first["pages"]],
-        write_targets=[WriteTarget(**target) for target in first["write_targets"]],
-        lists=_lists(first["lists"]),
-        read={int(number): _lists(lists) for number, lists in first["read"].items()},
-    )
-    logs: dict[str, list[Log]] = {role: [] for role in _logs_by_role(ledger)}
-    for line in lines:
-        if isinstance(line, dict):
-            log = Log(line["client"], first=line["ids"][0], step=line["ids"][1], pace=line["pace"])
-            logs[line["role"]].append(log)
-            continue
-        begun, ended, outcome, node, error, survived, lsn = line
-        row = log.next_id
-        log.append(begun, ended, Outcome(outcome), node, error, lsn=lsn)
-        if survived:
-            log.read_back(row)
-    ledger.transaction_writers, ledger.readers = logs["transaction writer"], logs["reader"]
-    ledger.writers, ledger.scripts = [*logs["writer"], *ledger.transaction_writers], logs["script"]
-    [ledger.pinned], [ledger.idle] = logs["pinned"], logs["idle"]
-    return ledger
-
-
-def _lists(document: dict[str, list[int]]) -> Lists:
-    """JSON object keys are strings; convert them back to integers."""
-    return {int(number): tuple(items) for number, items in document.items()}
-
-
-@dataclass(frozen=True, slots=True)
-class Effects:
-    """Transaction anomalies: the ids of the affected transactions."""
-
-    duplicate: tuple[int, ...] = ()  # twice in a list
-    torn: tuple[int, ...] = ()  # in one list, and not in the other
-    reordered: tuple[int, ...] = ()  # moved since its client read it, or ahead of one that committed before it began
-    unbalanced: int = 0  # difference between the number of transfers and of transactions
-
-
-def lists_of(number: int) -> tuple[int, int]:
-    """The two lists that a transaction appends to, in the order in which it locks them."""
-    first = number // _IDS_PER_LIST_GROUP * 3
-    pairs = tuple(combinations(range(first, first + 3), 2))
-    return pairs[crc32(number.to_bytes(8)) % 3]  # hashed, since a client's ids have a fixed stride
-
-
-def effects(ledger: Ledger) -> Effects:
-    """Find anomalies: compare the lists and balances read back with the results that the clients received.
-
-    Each transaction appends its id to two lists, and transfers 1 from one account to another. Lists keep their order,
-    so they reveal more than rows do: a transaction that was applied twice, in part, or out of order.
-    """
-    occurrences: defaultdict[int, Counter[int]] = defaultdict(Counter)
-    for name, items in ledger.lists.items():
-        for item in items:
-            occurrences[item][name] += 1
-    known = {each.id: each for log in ledger.transaction_writers for each in log if each.id in occurrences}
-    reordered = {item for name, items in ledger.lists.items() for item in _reordered(name, items, known, ledger.read)}
-    duplicate = {item for item, found in occurrences.items() if max(found.values()) > 1}
-    debit, credit = ledger.balances
-    return Effects(
-        duplicate=tuple(sorted(duplicate)),
-        torn=tuple(sorted(item for item, found in occurrences.items() if found.keys() != {*lists_of(item)})),
-        reordered=tuple(sorted(reordered - duplicate)),
-        unbalanced=min(max(abs(debit + credit), abs(credit - len(occurrences))), _MAX_IMBALANCE),
-    )
-
-
-def _reordered(name: int, items: Iterable[int], known: dict[int, Operation], read: dict[int, Lists]) -> Iterable[int]:
-    items = tuple(items)
-    earliest = math.inf  # the earliest acknowledgement among the later entries
-    for index in reversed(range(len(items))):
-        if not (each := known.get(items[index])):
-            continue
-        seen = read.get(each.id, {}).get(name)
-        if earliest < each.begun or (seen is not None and tuple(seen) != items[: index + 1]):
-            yield each.id
-        if each.outcome is Outcome.ACKNOWLEDGED:
-            earliest = min(earliest, each.ended)
