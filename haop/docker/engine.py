@@ -33,6 +33,7 @@ _LOG = logging.getLogger(__name__)
 # API 1.41 is that of Docker 20.10, the oldest version in Debian 12 and Ubuntu 22.04.
 _OLDEST_API = (1, 41)
 _OLDEST_PODMAN = [5, 1]
+_LEAKING_SDKS = ("7.1.", "7.2.")  # see `_connect_unix`
 _SECONDS = 60
 _RETRY_SECONDS = 10
 _LOOPBACK = {"localhost", "127.0.0.1", "::1"}
@@ -48,7 +49,10 @@ def _connect_unix(self: UnixHTTPConnection) -> None:
     self.sock.connect(self.unix_socket)
 
 
-UnixHTTPConnection.connect = _connect_unix  # type: ignore[method-assign]
+def _mend_sdk() -> None:
+    """Only in versions whose method is known. Another version keeps its own, and at worst closes a socket late."""
+    if docker.__version__.startswith(_LEAKING_SDKS):
+        UnixHTTPConnection.connect = _connect_unix  # type: ignore[method-assign]
 
 
 def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
@@ -61,6 +65,7 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
     Raises:
         Refused: Docker does not answer, refuses the connection, or is too old.
     """
+    _mend_sdk()
     address = at or "the default address"
     try:
         parameters = {"base_url": at} if at else _parameters()
@@ -135,11 +140,12 @@ def with_retries(call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
             return None
 
     try:
-        return wait_until(answer, deadline=_RETRY_SECONDS, pause=0.05, waiting_for="an answer of Docker", clock=clock)[
-            0
-        ]
+        (result,) = wait_until(
+            answer, deadline=_RETRY_SECONDS, pause=0.05, waiting_for="an answer of Docker", clock=clock
+        )
     except DeadlineExceeded:
         raise failures[-1] from None
+    return result
 
 
 def stop_container(client: APIClient, container: str, name: str, seconds: int, progress: WorkProbe | None) -> None:
