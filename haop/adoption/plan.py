@@ -13,7 +13,7 @@ from typing import Any
 
 from haop.adoption import application, dump, override, passwords, problems, record, renamed, rules
 from haop.adoption.container import connect_client
-from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark, applicable
+from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
 from haop.docker.volumes import exists
@@ -99,8 +99,10 @@ def plan(
             if {*known.values()}.isdisjoint(passwords.candidates(values))
         )
         reasons += problems.of_service(old, config, [*sharing])
-    message = f"the cluster cannot have the name of its Compose project, {name}"
-    _refuse(old, reasons + applicable((name == old.stack, "name", message, "choose another name: --name")))
+    if name == old.stack:
+        message = f"the cluster cannot have the name of its Compose project, {name}"
+        reasons.append(Remark(code="name", message=message, hint="choose another name: --name"))
+    _refuse(old, reasons)
     assert not isinstance(database, Remark)
     choices = rules.Choices(
         name=name,

@@ -1,12 +1,12 @@
 """The reasons to refuse an adoption, each with a hint. Pure."""
 
 import shlex
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any
 
 from haop.adoption import service_keys
-from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldServer, Remark, applicable
+from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldServer, Remark
 from haop.adoption.service_keys import Fate
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
@@ -18,170 +18,173 @@ _OLDEST, _SCRAM_SINCE = 9.6, 10
 
 def of_container(old: OldContainer) -> list[Remark]:
     """The problems of the container, which can be found without querying the server."""
+    return [*_of_image(old)] or [*_of_state(old)]
+
+
+def _of_image(old: OldContainer) -> Iterator[Remark]:
+    """Problems beside which no other one matters."""
     official = bool(old.version) and "PGDATA" in old.environment
-    fatal = applicable(
-        (
-            old.managed_by_haop,
-            "ours",
-            "it is already a node of a haop cluster",
-            "run haop status in that cluster's folder",
-        ),
-        (
-            not official,
-            "image",
-            f"its image {old.image} is not compatible with the official postgres image",
-            "pg_dump it into a container of the official image",
-        ),
-        (
-            official and not _OLDEST <= float(old.version) <= POSTGRES_VERSIONS[-1],
-            "version",
-            f"it runs PostgreSQL {old.version}; haop supports {_OLDEST} to {POSTGRES_VERSIONS[-1]}",
-            "pg_dump it into a container of one of these versions",
-        ),
-    )
-    return fatal or applicable(
-        (
-            not old.running,
-            "stopped",
-            "it is not running, so its settings and roles cannot be read",
-            f"docker start {old.name}",
-        ),
-        (
-            old.removed_when_stopped,
-            "auto-remove",
-            "it was started with --rm: Docker deletes it and its anonymous volumes when it stops",
-            "start it without --rm first",
-        ),
-        (
-            old.user not in {"", "0", "root", "postgres"},
-            "user",
-            f"it runs as user {old.user}, but haop's nodes run as the image's user postgres",
-            "start it without `user:` first",
-        ),
-        (
-            bool(old.volume_users),
-            "shared-volume",
-            f"its volume is also in use by {', '.join(old.volume_users)}",
-            f"docker stop {' '.join(old.volume_users)}",
-        ),
-    )
+    if old.managed_by_haop:
+        yield Remark(
+            code="ours",
+            message="it is already a node of a haop cluster",
+            hint="run haop status in that cluster's folder",
+        )
+    if not official:
+        yield Remark(
+            code="image",
+            message=f"its image {old.image} is not compatible with the official postgres image",
+            hint="pg_dump it into a container of the official image",
+        )
+    if official and not _OLDEST <= float(old.version) <= POSTGRES_VERSIONS[-1]:
+        yield Remark(
+            code="version",
+            message=f"it runs PostgreSQL {old.version}; haop supports {_OLDEST} to {POSTGRES_VERSIONS[-1]}",
+            hint="pg_dump it into a container of one of these versions",
+        )
+
+
+def _of_state(old: OldContainer) -> Iterator[Remark]:
+    if not old.running:
+        yield Remark(
+            code="stopped",
+            message="it is not running, so its settings and roles cannot be read",
+            hint=f"docker start {old.name}",
+        )
+    if old.removed_when_stopped:
+        yield Remark(
+            code="auto-remove",
+            message="it was started with --rm: Docker deletes it and its anonymous volumes when it stops",
+            hint="start it without --rm first",
+        )
+    if old.user not in {"", "0", "root", "postgres"}:
+        yield Remark(
+            code="user",
+            message=f"it runs as user {old.user}, but haop's nodes run as the image's user postgres",
+            hint="start it without `user:` first",
+        )
+    if old.volume_users:
+        yield Remark(
+            code="shared-volume",
+            message=f"its volume is also in use by {', '.join(old.volume_users)}",
+            hint=f"docker stop {' '.join(old.volume_users)}",
+        )
 
 
 def of_server(old: OldContainer, server: OldServer, nodes: int, known: Collection[str] = ()) -> list[Remark]:
     """The problems of the server, its disk and its roles; `known` are the roles whose passwords haop has."""
-    replication = applicable(
-        (server.in_recovery, "standby", "it is a standby", "adopt its primary"),
-        (
-            server.receivers > 0,
-            "has-standbys",
-            f"{server.receivers} standbys or backups are streaming from it",
-            "stop them first; haop creates its own standbys",
-        ),
-        (
-            bool(server.slots),
-            "slots",
-            f"it has physical replication slots: {', '.join(server.slots)}",
-            "SELECT pg_drop_replication_slot(...) if they are unused; haop creates its own standbys",
-        ),
-        (
-            "postgres" not in server.names,
-            "no-postgres",
-            "it has no database named postgres",
-            "CREATE DATABASE postgres",
-        ),
-    )
     copies = nodes if old.needs_dump else nodes - 1
-    return [*replication, *_of_dump(old, server), *_of_disk(old, server, copies), *_of_roles(old, server, known)]
+    return [
+        *_of_replication(server),
+        *_of_dump(old, server),
+        *_of_disk(old, server, copies),
+        *_of_roles(old, server, known),
+    ]
 
 
-def _of_dump(old: OldContainer, server: OldServer) -> list[Remark]:
-    return applicable(
-        (
-            old.needs_dump and bool(server.closed),
-            "closed-database",
-            f"a dump would leave out the databases that allow no connections: {', '.join(server.closed)}",
-            "drop them, or open them: ALTER DATABASE ... ALLOW_CONNECTIONS true",
-        ),
-        (
-            old.needs_dump and server.prepared > 0,
-            "prepared",
-            "it has prepared transactions, which a dump would leave out",
-            "see pg_prepared_xacts; then COMMIT PREPARED or ROLLBACK PREPARED",
-        ),
-    )
+def _of_replication(server: OldServer) -> Iterator[Remark]:
+    if server.in_recovery:
+        yield Remark(code="standby", message="it is a standby", hint="adopt its primary")
+    if server.receivers > 0:
+        yield Remark(
+            code="has-standbys",
+            message=f"{server.receivers} standbys or backups are streaming from it",
+            hint="stop them first; haop creates its own standbys",
+        )
+    if server.slots:
+        yield Remark(
+            code="slots",
+            message=f"it has physical replication slots: {', '.join(server.slots)}",
+            hint="SELECT pg_drop_replication_slot(...) if they are unused; haop creates its own standbys",
+        )
+    if "postgres" not in server.names:
+        yield Remark(code="no-postgres", message="it has no database named postgres", hint="CREATE DATABASE postgres")
 
 
-def _of_disk(old: OldContainer, server: OldServer, copies: int) -> list[Remark]:
+def _of_dump(old: OldContainer, server: OldServer) -> Iterator[Remark]:
+    if old.needs_dump and server.closed:
+        yield Remark(
+            code="closed-database",
+            message=f"a dump would leave out the databases that allow no connections: {', '.join(server.closed)}",
+            hint="drop them, or open them: ALTER DATABASE ... ALLOW_CONNECTIONS true",
+        )
+    if old.needs_dump and server.prepared > 0:
+        yield Remark(
+            code="prepared",
+            message="it has prepared transactions, which a dump would leave out",
+            hint="see pg_prepared_xacts; then COMMIT PREPARED or ROLLBACK PREPARED",
+        )
+
+
+def _of_disk(old: OldContainer, server: OldServer, copies: int) -> Iterator[Remark]:
     mount = AdoptedVolume.of(old.mounts, server.data, server.major)
     nested = [m.at for m in old.mounts if _below(m.at, server.data) and not m.at.endswith(".conf")]
     needed = copies * (server.bytes + server.bytes // 10 + _SPARE_BYTES)
-    return applicable(
-        (
-            mount is None,
-            "no-volume",
-            f"its data directory {server.data} is in the container itself, not in a volume",
-            "pg_dump it into a container with a volume",
-        ),
-        (
-            bool(mount and nested),
-            "nested-mount",
-            f"there is another mount inside its data directory: {', '.join(nested)}",
-            "move its files into the data directory first",
-        ),
-        (
-            bool(server.links),
-            "links",
-            f"its data directory has symbolic links: {', '.join(server.links)}",
-            "move their targets into the data directory first",
-        ),
-        (
-            bool(server.tablespaces),
-            "tablespaces",
-            f"it has tablespaces outside the data directory: {', '.join(server.tablespaces)}",
-            "ALTER TABLE ... SET TABLESPACE pg_default, then DROP TABLESPACE",
-        ),
-        (
-            server.free_bytes < needed,
-            "disk",
-            f"{copies} more copies need {_mb(needed)}, but only {_mb(server.free_bytes)} are free",
-            "free space on the disk with Docker's volumes",
-        ),
-    )
+    if mount is None:
+        yield Remark(
+            code="no-volume",
+            message=f"its data directory {server.data} is in the container itself, not in a volume",
+            hint="pg_dump it into a container with a volume",
+        )
+    if mount and nested:
+        yield Remark(
+            code="nested-mount",
+            message=f"there is another mount inside its data directory: {', '.join(nested)}",
+            hint="move its files into the data directory first",
+        )
+    if server.links:
+        yield Remark(
+            code="links",
+            message=f"its data directory has symbolic links: {', '.join(server.links)}",
+            hint="move their targets into the data directory first",
+        )
+    if server.tablespaces:
+        yield Remark(
+            code="tablespaces",
+            message=f"it has tablespaces outside the data directory: {', '.join(server.tablespaces)}",
+            hint="ALTER TABLE ... SET TABLESPACE pg_default, then DROP TABLESPACE",
+        )
+    if server.free_bytes < needed:
+        yield Remark(
+            code="disk",
+            message=f"{copies} more copies need {_mb(needed)}, but only {_mb(server.free_bytes)} are free",
+            hint="free space on the disk with Docker's volumes",
+        )
 
 
-def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> list[Remark]:
+def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> Iterator[Remark]:
     postgres = server.role("postgres")
     others = [role for role in server.roles if role.login and role.name not in {old.login, "postgres"}]
     md5 = [role.name for role in others if (role.verifier or "").startswith("md5") and role.name not in known]
     passwordless = [role.name for role in others if role.verifier is None] if server.hba_weak_auth else []
-    return applicable(
-        (
-            bool(postgres and not (postgres.superuser and postgres.login)),
-            "postgres-role",
-            "its role postgres is not a superuser that can log in, but haop needs that name",
-            "ALTER ROLE postgres RENAME TO ...",
-        ),
-        (
-            bool(md5),
-            "md5",
-            f"roles with MD5 passwords, which could not log in to a haop cluster: {', '.join(md5)}",
-            "name their passwords with --passfile; or "
+    if postgres and not (postgres.superuser and postgres.login):
+        yield Remark(
+            code="postgres-role",
+            message="its role postgres is not a superuser that can log in, but haop needs that name",
+            hint="ALTER ROLE postgres RENAME TO ...",
+        )
+    if md5:
+        yield Remark(
+            code="md5",
+            message=f"roles with MD5 passwords, which could not log in to a haop cluster: {', '.join(md5)}",
+            hint="name their passwords with --passfile; or "
             + (
                 "SET password_encryption = 'scram-sha-256', then \\password ROLE"
                 if server.major >= _SCRAM_SINCE
                 else "ALTER ROLE ... NOLOGIN, and set a password after the adoption"
             ),
-        ),
-        (
-            bool(passwordless),
-            "no-password",
-            f"roles without a password, which could not log in to a haop cluster: {', '.join(passwordless)}",
-            "\\password ROLE in psql, and set it in the applications; or ALTER ROLE ... NOLOGIN",
-        ),
-    )
+        )
+    if passwordless:
+        yield Remark(
+            code="no-password",
+            message=f"roles without a password, which could not log in to a haop cluster: {', '.join(passwordless)}",
+            hint="\\password ROLE in psql, and set it in the applications; or ALTER ROLE ... NOLOGIN",
+        )
 
 
-def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], network_mode: str = "") -> list[Remark]:
+def in_place(
+    old: OldContainer, server: OldServer, unknown: Collection[str], network_mode: str = ""
+) -> Iterator[Remark]:
     """Problems that would break an unchanged application or admit more clients.
 
     `unknown` are the roles that would get a new password.
@@ -197,64 +200,62 @@ def in_place(old: OldContainer, server: OldServer, unknown: Collection[str], net
         f"then replace trust: {inside} sed -i '{edits}' {shlex.quote(server.hba_file)}",
         "in your Compose file, replace POSTGRES_HOST_AUTH_METHOD by POSTGRES_PASSWORD; docker compose up --detach",
     )
-    return applicable(
-        (
-            bool(server.hba_trust_lines),
-            "trust",
-            f"{server.hba_file} has trust for remote addresses: {lines}",
-            "; ".join(fix),
-        ),
-        (
-            bool(unknown) and not server.hba_trust_lines,
-            "unknown-password",
-            f"haop needs the password of {' and '.join(unknown)}, and a new one would lock the application out",
-            "give it in a file with the line *:*:*:ROLE:PASSWORD: --passfile FILE",
-        ),
-        (
-            any(mount.anonymous and taken and mount.source == taken.volume for mount in old.mounts),
-            "unnamed-volume",
-            "its data are in an anonymous volume: without the override file the service would start with no data",
-            f"pg_dump it into a service with a named volume; {alternative}",
-        ),
-        (
-            bool(network_mode),
-            "network-mode",
-            f"it has network_mode: {network_mode}, so it cannot be on the network of the nodes",
-            f"remove that line, and publish its port; {alternative}",
-        ),
-        (
-            old.is_public and server.hba_restricts,
-            "hba-restricts",
-            "its port is public, and pg_hba.conf restricts clients by role, database or TLS, which would be lost",
-            f"publish the port on 127.0.0.1 only; {alternative}",
-        ),
-    )
+    if server.hba_trust_lines:
+        yield Remark(
+            code="trust",
+            message=f"{server.hba_file} has trust for remote addresses: {lines}",
+            hint="; ".join(fix),
+        )
+    if unknown and not server.hba_trust_lines:
+        yield Remark(
+            code="unknown-password",
+            message=f"haop needs the password of {' and '.join(unknown)}, and a new one would lock the application out",
+            hint="give it in a file with the line *:*:*:ROLE:PASSWORD: --passfile FILE",
+        )
+    if any(mount.anonymous and taken and mount.source == taken.volume for mount in old.mounts):
+        yield Remark(
+            code="unnamed-volume",
+            message="its data are in an anonymous volume: "
+            "without the override file the service would start with no data",
+            hint=f"pg_dump it into a service with a named volume; {alternative}",
+        )
+    if network_mode:
+        yield Remark(
+            code="network-mode",
+            message=f"it has network_mode: {network_mode}, so it cannot be on the network of the nodes",
+            hint=f"remove that line, and publish its port; {alternative}",
+        )
+    if old.is_public and server.hba_restricts:
+        yield Remark(
+            code="hba-restricts",
+            message="its port is public, and pg_hba.conf restricts clients by role, database or TLS, "
+            "which would be lost",
+            hint=f"publish the port on 127.0.0.1 only; {alternative}",
+        )
 
 
-def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection[str]) -> list[Remark]:
+def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection[str]) -> Iterator[Remark]:
     """Problems of a Compose service; `sharing` are the containers that use its socket, and have no known password."""
     refused = service_keys.with_fate(config, Fate.REFUSED)
     refused += [f"a mount of {mount.source}" for mount in old.mounts if mount.source.endswith("docker.sock")]
-    return applicable(
-        (
-            bool(refused),
-            "service-key",
-            f"the endpoint cannot be a service with {', '.join(refused)}",
-            f"remove that; or adopt it into a project of its own: haop adopt {old.name} DIR",
-        ),
-        (
-            bool(old.network_users),
-            "shared-network",
-            f"{', '.join(old.network_users)} shares its network, and would lose it with the container",
-            f"remove network_mode there, and connect to {old.service}",
-        ),
-        (
-            bool(sharing),
-            "shared-socket",
-            f"{', '.join(sharing)} uses its socket, where it needs a password afterwards, and has none",
-            "give it the password in a variable, such as PGPASSWORD",
-        ),
-    )
+    if refused:
+        yield Remark(
+            code="service-key",
+            message=f"the endpoint cannot be a service with {', '.join(refused)}",
+            hint=f"remove that; or adopt it into a project of its own: haop adopt {old.name} DIR",
+        )
+    if old.network_users:
+        yield Remark(
+            code="shared-network",
+            message=f"{', '.join(old.network_users)} shares its network, and would lose it with the container",
+            hint=f"remove network_mode there, and connect to {old.service}",
+        )
+    if sharing:
+        yield Remark(
+            code="shared-socket",
+            message=f"{', '.join(sharing)} uses its socket, where it needs a password afterwards, and has none",
+            hint="give it the password in a variable, such as PGPASSWORD",
+        )
 
 
 def application_database(old: OldContainer, server: OldServer, requested: str | None) -> OldDatabase | Remark:
@@ -267,17 +268,21 @@ def application_database(old: OldContainer, server: OldServer, requested: str | 
         name = others[0] if others else "postgres"
     if name in databases and SQL_NAME.fullmatch(name):
         return databases[name]
-    problem, *_ = applicable(
-        (
-            name in databases,
-            "database-name",
-            f"the name of database {name} has characters other than letters a-z and A-Z, digits, _, - and dots",
-            "name another one for haop psql and drills, as all are replicated: --database",
-        ),
-        (requested is not None, "database", f"it has no database {requested}", f"it has: {', '.join(databases)}"),
-        (True, "database", f"it has several databases: {', '.join(others)}", "name the application's: --database"),
+    if name in databases:
+        return Remark(
+            code="database-name",
+            message=f"the name of database {name} has characters other than letters a-z and A-Z, digits, _, - and dots",
+            hint="name another one for haop psql and drills, as all are replicated: --database",
+        )
+    if requested is not None:
+        return Remark(
+            code="database", message=f"it has no database {requested}", hint=f"it has: {', '.join(databases)}"
+        )
+    return Remark(
+        code="database",
+        message=f"it has several databases: {', '.join(others)}",
+        hint="name the application's: --database",
     )
-    return problem
 
 
 def _below(path: str, folder: str) -> bool:

@@ -219,11 +219,6 @@ class Remark:
     hint: str | None = None
 
 
-def applicable(*checks: tuple[bool, str, str, str | None]) -> list[Remark]:
-    """The remarks whose condition is true. Each check is (condition, code, message, hint)."""
-    return [Remark(code=code, message=message, hint=hint) for applies, code, message, hint in checks if applies]
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
     """A role that gets its password from `.env`; created as a superuser if it is missing."""

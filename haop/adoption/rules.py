@@ -2,7 +2,7 @@
 
 import re
 import secrets
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network
@@ -17,7 +17,6 @@ from haop.adoption.record import (
     OldDatabase,
     OldServer,
     Remark,
-    applicable,
 )
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config.databases import SQL_NAME
@@ -237,261 +236,250 @@ def with_env_values(text: str, values: Mapping[str, str]) -> str:
 
 def _access_remarks(
     server: OldServer, spec: ClusterSpec, database: OldDatabase, known: Collection[str]
-) -> list[Remark]:
+) -> Iterator[Remark]:
     """Remarks on roles and passwords; `known` are the roles whose passwords haop has."""
     owner, postgres = server.role(spec.owner), server.role("postgres")
     md5 = [role.name for role in server.roles if role.name in known and (role.verifier or "").startswith("md5")]
-    return applicable(
-        (
-            spec.owner in known,
-            "password-kept",
-            f"applications that log in as {spec.owner} keep its password, which haop writes to .env",
-            None,
-        ),
-        (
-            bool(md5),
-            "md5-converted",
-            f"the MD5 passwords of {', '.join(md5)} stay the same, and are stored as SCRAM",
-            "a driver from before 2018 may not know SCRAM",
-        ),
-        (
-            bool(owner) and spec.owner != database.owner,
-            "other-owner",
-            f"haop psql and haop dsn use {spec.owner}; {database.owner}, which owns {database.name}, stays as it is",
-            f"if they are to use {database.owner}, name its password with --passfile",
-        ),
-        (
-            not owner,
-            "new-owner",
-            f"haop creates the role {spec.owner}, which owns nothing: {database.owner} still owns the database",
-            f"applications keep logging in as {database.owner}; before they use {spec.owner}, GRANT it what they need",
-        ),
-        (
-            bool(owner) and spec.owner not in known,
-            "new-password",
-            f"{spec.owner} gets a new password: the current one is unknown, or cannot be written to .env",
-            "set DATABASE_PASSWORD of .env in the applications",
-        ),
-        (
-            bool(owner and owner.superuser),
-            "superuser-owner",
-            f"{spec.owner} is a superuser and remains one",
-            "use a role with fewer rights for the application",
-        ),
-        (not postgres, "postgres-made", "haop creates a superuser postgres for itself", None),
-        (
-            bool(postgres) and "postgres" not in known and spec.owner != "postgres",
-            "postgres-password",
-            "the superuser postgres gets a new password: POSTGRES_PASSWORD in .env",
-            None,
-        ),
-        (
-            bool(server.rules),
-            "hba",
-            f"its pg_hba.conf is no longer used; it has: {'; '.join(server.rules)}",
-            "a haop cluster accepts logins from all of its networks, only with scram-sha-256 passwords",
-        ),
-        (
-            server.tls,
-            "tls",
-            "its certificate is replaced by one of the cluster's own certificate authority",
-            "in clients that verify it, set sslrootcert=.haop/tls/ca.crt",
-        ),
-    )
+    if spec.owner in known:
+        yield Remark(
+            code="password-kept",
+            message=f"applications that log in as {spec.owner} keep its password, which haop writes to .env",
+        )
+    if md5:
+        yield Remark(
+            code="md5-converted",
+            message=f"the MD5 passwords of {', '.join(md5)} stay the same, and are stored as SCRAM",
+            hint="a driver from before 2018 may not know SCRAM",
+        )
+    if owner and spec.owner != database.owner:
+        yield Remark(
+            code="other-owner",
+            message=f"haop psql and haop dsn use {spec.owner}; {database.owner}, which owns {database.name}, "
+            "stays as it is",
+            hint=f"if they are to use {database.owner}, name its password with --passfile",
+        )
+    if not owner:
+        yield Remark(
+            code="new-owner",
+            message=f"haop creates the role {spec.owner}, which owns nothing: {database.owner} still owns the database",
+            hint=f"applications keep logging in as {database.owner}; before they use {spec.owner}, "
+            "GRANT it what they need",
+        )
+    if owner and spec.owner not in known:
+        yield Remark(
+            code="new-password",
+            message=f"{spec.owner} gets a new password: the current one is unknown, or cannot be written to .env",
+            hint="set DATABASE_PASSWORD of .env in the applications",
+        )
+    if owner and owner.superuser:
+        yield Remark(
+            code="superuser-owner",
+            message=f"{spec.owner} is a superuser and remains one",
+            hint="use a role with fewer rights for the application",
+        )
+    if not postgres:
+        yield Remark(code="postgres-made", message="haop creates a superuser postgres for itself")
+    if postgres and "postgres" not in known and spec.owner != "postgres":
+        yield Remark(
+            code="postgres-password",
+            message="the superuser postgres gets a new password: POSTGRES_PASSWORD in .env",
+        )
+    if server.rules:
+        yield Remark(
+            code="hba",
+            message=f"its pg_hba.conf is no longer used; it has: {'; '.join(server.rules)}",
+            hint="a haop cluster accepts logins from all of its networks, only with scram-sha-256 passwords",
+        )
+    if server.tls:
+        yield Remark(
+            code="tls",
+            message="its certificate is replaced by one of the cluster's own certificate authority",
+            hint="in clients that verify it, set sslrootcert=.haop/tls/ca.crt",
+        )
 
 
-def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> Iterator[Remark]:
     """Remarks on the changed address and the old Compose project."""
     address, published = old.published.get(server.port, ("", 0))
     port, backup_containers = spec.nodes[0].port, ", ".join(old.backup_containers)
-    return applicable(
-        (
-            bool(published) and address not in {"127.0.0.1", "::1"},
-            "port",
-            f"port {published}, now published on {address or 'every address'}, will be published on 127.0.0.1 only",
-            "for clients on other machines, set port, listen and allow under [endpoint] in haop.toml",
-        ),
-        (
-            bool(published) and published != port,
-            "port-changed",
-            f"clients must use port {port} instead of {published}",
-            None,
-        ),
-        (
-            bool(old.neighbours),
-            "network",
-            f"{', '.join(old.neighbours)} can no longer reach it as {old.service or old.name}:{server.port}",
-            f"connect them to network {spec.name}, where db:5432 leads to the primary",
-        ),
-        (
-            bool(old.backup_containers),
-            "dumps",
-            f"{backup_containers} seems to back it up, and can no longer reach it as {old.service or old.name}",
-            "connect it to the new address and check its next dump; or use haop's own backups: [backup] in haop.toml",
-        ),
-        (
-            bool(old.stack) and not old.needs_dump,
-            "old-stack",
-            f"the Compose project {old.stack} still declares it: `down --volumes` there deletes the volume if unused",
-            f"remove {old.service} from that compose.yaml, and mark its volume `external: true`",
-        ),
-    )
+    if published and address not in {"127.0.0.1", "::1"}:
+        yield Remark(
+            code="port",
+            message=f"port {published}, now published on {address or 'every address'}, "
+            "will be published on 127.0.0.1 only",
+            hint="for clients on other machines, set port, listen and allow under [endpoint] in haop.toml",
+        )
+    if published and published != port:
+        yield Remark(code="port-changed", message=f"clients must use port {port} instead of {published}")
+    if old.neighbours:
+        yield Remark(
+            code="network",
+            message=f"{', '.join(old.neighbours)} can no longer reach it as {old.service or old.name}:{server.port}",
+            hint=f"connect them to network {spec.name}, where db:5432 leads to the primary",
+        )
+    if old.backup_containers:
+        yield Remark(
+            code="dumps",
+            message=f"{backup_containers} seems to back it up, and can no longer reach it as {old.service or old.name}",
+            hint="connect it to the new address and check its next dump; or use haop's own backups: "
+            "[backup] in haop.toml",
+        )
+    if old.stack and not old.needs_dump:
+        yield Remark(
+            code="old-stack",
+            message=f"the Compose project {old.stack} still declares it: "
+            "`down --volumes` there deletes the volume if unused",
+            hint=f"remove {old.service} from that compose.yaml, and mark its volume `external: true`",
+        )
 
 
-def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> list[Remark]:
+def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> Iterator[Remark]:
     """Remarks on the address and the Compose project in an in-place adoption."""
     assert spec.endpoint
     others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
-    return applicable(
-        (
-            old.is_public,
-            "port-public",
-            "its port stays published to other machines, past the host's firewall; it admits "
+    if old.is_public:
+        yield Remark(
+            code="port-public",
+            message="its port stays published to other machines, past the host's firewall; it admits "
             + (", ".join(spec.endpoint.allow) or "only its own networks"),
-            "if they do not need it, write 127.0.0.1: before the port in your Compose file",
-        ),
-        (
-            bool(others),
-            "exec-password",
-            f"in `docker compose exec {old.service}`, pgbench and the like need the password of {', '.join(others)}",
-            "psql, pg_dump and pg_restore do not",
-        ),
-        (
-            spec.stops_with_stack,
-            "stops-with-stack",
-            f"the nodes stop and start with {old.service}: after docker compose stop or down, its volume can be copied",
-            None,
-        ),
-        (
-            not spec.stops_with_stack,
-            "hot-copy",
-            "docker compose stop and down leave the nodes running: a copy of the volume is hot, and may be corrupt",
-            "run haop down before you copy it; or let the nodes stop with your stack: --stop-with-stack",
-        ),
-        (
-            True,
-            "data-stay",
-            "docker compose down --volumes deletes no data of the database, although it prints Removed",
-            "to start with an empty database: haop adopt --afresh",
-        ),
-        (
-            True,
-            "secrets-folder",
-            f"the folder {spec.name} gets passwords and keys",
-            "keep it out of images (.dockerignore), and out of containers that mount this folder",
-        ),
-        (
-            True,
-            "service-settings",
-            f"image, command and POSTGRES_* of {old.service} in your Compose file no longer decide how PostgreSQL runs",
-            "change haop.toml, then: haop up",
-        ),
+            hint="if they do not need it, write 127.0.0.1: before the port in your Compose file",
+        )
+    if others:
+        yield Remark(
+            code="exec-password",
+            message=f"in `docker compose exec {old.service}`, "
+            f"pgbench and the like need the password of {', '.join(others)}",
+            hint="psql, pg_dump and pg_restore do not",
+        )
+    if spec.stops_with_stack:
+        yield Remark(
+            code="stops-with-stack",
+            message=f"the nodes stop and start with {old.service}: after docker compose stop or down, "
+            "its volume can be copied",
+        )
+    if not spec.stops_with_stack:
+        yield Remark(
+            code="hot-copy",
+            message="docker compose stop and down leave the nodes running: a copy of the volume is hot, "
+            "and may be corrupt",
+            hint="run haop down before you copy it; or let the nodes stop with your stack: --stop-with-stack",
+        )
+    yield Remark(
+        code="data-stay",
+        message="docker compose down --volumes deletes no data of the database, although it prints Removed",
+        hint="to start with an empty database: haop adopt --afresh",
+    )
+    yield Remark(
+        code="secrets-folder",
+        message=f"the folder {spec.name} gets passwords and keys",
+        hint="keep it out of images (.dockerignore), and out of containers that mount this folder",
+    )
+    yield Remark(
+        code="service-settings",
+        message=f"image, command and POSTGRES_* of {old.service} in your Compose file no longer decide how "
+        "PostgreSQL runs",
+        hint="change haop.toml, then: haop up",
     )
 
 
-def _container_remarks(old: OldContainer, spec: ClusterSpec) -> list[Remark]:
-    return applicable(
-        (
-            spec.parameters.get("archive_mode", "off") != "off",
-            "archiving",
-            "archive_command is carried over: if it fails in the new containers, WAL fills the disk",
-            "check that it works there: SELECT * FROM pg_stat_archiver",
-        ),
-        (
-            any(mount.anonymous for mount in old.mounts) and not old.needs_dump,
-            "anonymous-volume",
-            "its volume is anonymous: `docker rm -v` or `docker volume prune` deletes it while the cluster is down",
-            "do not run these commands",
-        ),
-    )
+def _container_remarks(old: OldContainer, spec: ClusterSpec) -> Iterator[Remark]:
+    if spec.parameters.get("archive_mode", "off") != "off":
+        yield Remark(
+            code="archiving",
+            message="archive_command is carried over: if it fails in the new containers, WAL fills the disk",
+            hint="check that it works there: SELECT * FROM pg_stat_archiver",
+        )
+    if any(mount.anonymous for mount in old.mounts) and not old.needs_dump:
+        yield Remark(
+            code="anonymous-volume",
+            message="its volume is anonymous: `docker rm -v` or `docker volume prune` deletes it while the "
+            "cluster is down",
+            hint="do not run these commands",
+        )
 
 
-def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken: AdoptedVolume) -> list[Remark]:
+def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken: AdoptedVolume) -> Iterator[Remark]:
     """Remarks on what a dump and another version change."""
-    return applicable(
-        (
-            True,
-            "new-version",
-            f"applications get PostgreSQL {dump.postgres} instead of {old.version}, and its versions of extensions",
-            "check that they and their drivers support it, and every pg_dump; choose another one with --postgres",
-        ),
-        (
-            True,
-            "old-volume",
-            f"{taken.volume} keeps the data of today: if the old container or service is started, it serves those",
-            "delete that volume when you no longer need the way back",
-        ),
-        (
-            bool(dump.rejected),
-            "settings-removed",
-            f"settings not carried over, because PostgreSQL {dump.postgres} rejects them: {', '.join(dump.rejected)}",
-            "if one has a successor, set that under [postgres.parameters] in haop.toml",
-        ),
-        (
-            bool(server.logical_slots),
-            "slots-lost",
-            f"these logical slots stay behind, with their unread changes: {', '.join(server.logical_slots)}",
-            "create them again in the cluster; their consumers must begin again, with a new copy of the data",
-        ),
-        (
-            bool(server.subscriptions),
-            "subscriptions",
-            f"these subscriptions are disabled afterwards, without their position: {', '.join(server.subscriptions)}",
-            "ALTER SUBSCRIPTION ... ENABLE, then REFRESH PUBLICATION; compare their tables with the publisher's",
-        ),
+    yield Remark(
+        code="new-version",
+        message=f"applications get PostgreSQL {dump.postgres} instead of {old.version}, and its versions of extensions",
+        hint="check that they and their drivers support it, and every pg_dump; choose another one with --postgres",
     )
+    yield Remark(
+        code="old-volume",
+        message=f"{taken.volume} keeps the data of today: if the old container or service is started, it serves those",
+        hint="delete that volume when you no longer need the way back",
+    )
+    if dump.rejected:
+        yield Remark(
+            code="settings-removed",
+            message=f"settings not carried over, because PostgreSQL {dump.postgres} rejects them: "
+            f"{', '.join(dump.rejected)}",
+            hint="if one has a successor, set that under [postgres.parameters] in haop.toml",
+        )
+    if server.logical_slots:
+        yield Remark(
+            code="slots-lost",
+            message=f"these logical slots stay behind, with their unread changes: {', '.join(server.logical_slots)}",
+            hint="create them again in the cluster; their consumers must begin again, with a new copy of the data",
+        )
+    if server.subscriptions:
+        yield Remark(
+            code="subscriptions",
+            message="these subscriptions are disabled afterwards, without their position: "
+            f"{', '.join(server.subscriptions)}",
+            hint="ALTER SUBSCRIPTION ... ENABLE, then REFRESH PUBLICATION; compare their tables with the publisher's",
+        )
 
 
-def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) -> list[Remark]:
+def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) -> Iterator[Remark]:
     """Remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
     outdated = [database.name for database in server.databases if not database.collation_matches]
     hidden = [name for name in spec.parameters if _SECRET_SETTING.fullmatch(name)]
     unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]
-    return applicable(
-        (
-            bool(others),
-            "other-databases",
-            f"these databases are replicated too, and otherwise unchanged: {', '.join(others)}",
-            None,
-        ),
-        (
-            not server.checksums,
-            "checksums-off",
-            "it has no data checksums: disk damage goes unnoticed; haop sets wal_log_hints, which pg_rewind needs then",
-            "to enable them: haop down, then pg_checksums --enable on every node's data directory",
-        ),
-        (
-            bool(outdated),
-            "collation",
-            f"the collation version differs from the image's, so indexes may be wrong: {', '.join(outdated)}",
-            "REINDEX DATABASE ..., then ALTER DATABASE ... REFRESH COLLATION VERSION",
-        ),
-        *(
-            (True, "unsafe", f"{name} = off is carried over: {_UNSAFE[name]}", "remove it from haop.toml")
-            for name in unsafe
-        ),
-        (
-            spec.logical and spec.postgres == server.major,
-            "logical-slots",
-            "its logical slots are kept; "
+    if others:
+        yield Remark(
+            code="other-databases",
+            message=f"these databases are replicated too, and otherwise unchanged: {', '.join(others)}",
+        )
+    if not server.checksums:
+        yield Remark(
+            code="checksums-off",
+            message="it has no data checksums: disk damage goes unnoticed; haop sets wal_log_hints, "
+            "which pg_rewind needs then",
+            hint="to enable them: haop down, then pg_checksums --enable on every node's data directory",
+        )
+    if outdated:
+        yield Remark(
+            code="collation",
+            message=f"the collation version differs from the image's, so indexes may be wrong: {', '.join(outdated)}",
+            hint="REINDEX DATABASE ..., then ALTER DATABASE ... REFRESH COLLATION VERSION",
+        )
+    for name in unsafe:
+        yield Remark(
+            code="unsafe",
+            message=f"{name} = off is carried over: {_UNSAFE[name]}",
+            hint="remove it from haop.toml",
+        )
+    if spec.logical and spec.postgres == server.major:
+        yield Remark(
+            code="logical-slots",
+            message="its logical slots are kept; "
             + (
                 "each follows a failover once its consumer has run again"
                 if spec.copies_slots
                 else "before PostgreSQL 17 they do not follow a switchover or a failover"
             ),
-            None,
-        ),
-        (
-            bool(hidden),
-            "secret-settings",
-            f"haop.toml and the folder stack get the values of {', '.join(hidden)}",
-            "if they are secret, keep both out of git",
-        ),
-        (
-            bool(dropped),
-            "settings-left",
-            f"settings not carried over, because haop sets them itself: {', '.join(dropped)}",
-            None,
-        ),
-    )
+        )
+    if hidden:
+        yield Remark(
+            code="secret-settings",
+            message=f"haop.toml and the folder stack get the values of {', '.join(hidden)}",
+            hint="if they are secret, keep both out of git",
+        )
+    if dropped:
+        yield Remark(
+            code="settings-left",
+            message=f"settings not carried over, because haop sets them itself: {', '.join(dropped)}",
+        )

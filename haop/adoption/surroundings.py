@@ -1,13 +1,13 @@
 """What the old server could reach, for the nodes: mounts, networks, names, variables; and its limits. Pure."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Any
 
 from haop.adoption import service_keys
-from haop.adoption.record import AdoptedVolume, Mount, OldContainer, OldServer, Remark, applicable
+from haop.adoption.record import AdoptedVolume, Mount, OldContainer, OldServer, Remark
 from haop.adoption.service_keys import Fate
 from haop.model.config.sections import SERVER_ENV, SURROUNDINGS, ComposeSpec
 
@@ -43,7 +43,7 @@ def variables(old: OldContainer) -> dict[str, str]:
 
 def remarks(
     old: OldContainer, server: OldServer, compose: ComposeSpec, taken: AdoptedVolume, config: Mapping[str, Any]
-) -> list[Remark]:
+) -> Iterator[Remark]:
     """What the nodes get, and what not; `config` is the Compose service, if it is adopted in place."""
     left = [mount.at for mount in _other_mounts(old, server, taken) if not _is_carried(mount, taken)]
     own = service_keys.of_servers(old.own_environment)
@@ -53,42 +53,51 @@ def remarks(
     carried = [f"{key} {', '.join(getattr(compose, key))}" for key in SURROUNDINGS if getattr(compose, key)]
     named = service_keys.with_fate(config, Fate.NAMED)
     other_ports = sorted(old.published.keys() - {server.port})
-    return applicable(
-        (any(limits), "limits", f"each node gets its limits: {', '.join(filter(None, limits))}", None),
-        (bool(carried), "surroundings", f"each node gets its {'; '.join(carried)}", "see [compose] in haop.toml"),
-        (
-            bool(variables(old)),
-            "variables",
-            f"each server gets its variables {', '.join(key.removeprefix(SERVER_ENV) for key in variables(old))}",
-            f"they are the keys {SERVER_ENV}* of haop's .env",
-        ),
-        (bool(lost), "variables-left", f"the servers do not get these variables: {', '.join(lost)}", None),
-        (
-            bool(left),
-            "mounts",
-            f"the nodes do not get these mounts: {', '.join(left)}",
-            "check whether archive_command or another setting needs them",
-        ),
-        (bool(named), "service-keys", f"the nodes do not get these keys of the service: {', '.join(named)}", None),
-        (
-            bool(old.neighbours and old.networks and not compose.networks),
-            "own-network",
-            "the nodes have a network of their own: a server cannot connect to your other services",
-            f"before you use postgres_fdw or dblink, set under [compose] in haop.toml: networks = {_list(old)}",
-        ),
-        (
-            bool(old.networks) and all(old.networks.values()),
-            "not-internal",
-            "its networks are internal, but the nodes can connect to other machines, and have ports on 127.0.0.1",
-            None,
-        ),
-        (
-            bool(other_ports),
-            "other-ports",
-            f"nothing listens on its other ports afterwards: {', '.join(map(str, other_ports))}",
-            None,
-        ),
-    )
+    if any(limits):
+        yield Remark(code="limits", message=f"each node gets its limits: {', '.join(filter(None, limits))}")
+    if carried:
+        yield Remark(
+            code="surroundings",
+            message=f"each node gets its {'; '.join(carried)}",
+            hint="see [compose] in haop.toml",
+        )
+    if variables(old):
+        yield Remark(
+            code="variables",
+            message="each server gets its variables "
+            f"{', '.join(key.removeprefix(SERVER_ENV) for key in variables(old))}",
+            hint=f"they are the keys {SERVER_ENV}* of haop's .env",
+        )
+    if lost:
+        yield Remark(code="variables-left", message=f"the servers do not get these variables: {', '.join(lost)}")
+    if left:
+        yield Remark(
+            code="mounts",
+            message=f"the nodes do not get these mounts: {', '.join(left)}",
+            hint="check whether archive_command or another setting needs them",
+        )
+    if named:
+        yield Remark(
+            code="service-keys",
+            message=f"the nodes do not get these keys of the service: {', '.join(named)}",
+        )
+    if old.neighbours and old.networks and not compose.networks:
+        yield Remark(
+            code="own-network",
+            message="the nodes have a network of their own: a server cannot connect to your other services",
+            hint=f"before you use postgres_fdw or dblink, set under [compose] in haop.toml: networks = {_list(old)}",
+        )
+    if old.networks and all(old.networks.values()):
+        yield Remark(
+            code="not-internal",
+            message="its networks are internal, but the nodes can connect to other machines, "
+            "and have ports on 127.0.0.1",
+        )
+    if other_ports:
+        yield Remark(
+            code="other-ports",
+            message=f"nothing listens on its other ports afterwards: {', '.join(map(str, other_ports))}",
+        )
 
 
 def _list(old: OldContainer) -> str:

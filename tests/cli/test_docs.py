@@ -47,11 +47,9 @@ _MONTHS = "January|February|March|April|May|June|July|August|September|October|N
 # 2026-01-31 is the date of all examples.
 HISTORY = re.compile(rf"{_HASH}|\b(?!2026-01-31)20\d\d-\d\d-\d\d\b|\b({_MONTHS}) 20\d\d\b")
 
-# Where the source has finding codes: in these keyword arguments, in the first argument of these functions, and in the
-# second item of rules, which are tuples of (condition, code, message, hint).
+# Where the source has finding codes: in these keyword arguments, and in the first argument of these functions.
 CODE_KEYWORDS = {"code", "check"}
 CODE_MAKERS = {"_check"}
-CODE_RULES = {"applicable"}
 # typer vendors click, so its exception classes are reachable only through typer's own.
 _UsageError: type[Exception] = typer.BadParameter.__mro__[1]
 _SHELLS = {"sh", "bash", "console"}
@@ -348,8 +346,6 @@ def codes(path: Path) -> set[str]:
         maker = call.func.id if isinstance(call.func, ast.Name) else getattr(call.func, "attr", "")
         if maker in CODE_MAKERS:
             words += call.args[:1]
-        if maker in CODE_RULES:
-            words += [rule.elts[1] for rule in ast.walk(call) if isinstance(rule, ast.Tuple) and len(rule.elts) == 4]
         for word in words:
             found |= set(string_literals(word))
     return {code for code in found if re.fullmatch(r"[a-z][a-z0-9_-]*", code)}

@@ -221,7 +221,7 @@ def test_passwords_are_kept_or_generated_per_role(
     ],
 )
 def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):
-    assert in_place(OLD, SERVER, []) == []
+    assert [*in_place(OLD, SERVER, [])] == []
     assert [each.code for each in in_place(OLD, SERVER, [], "bridge")] == ["network-mode"]
     assert [each.code for each in in_place(replace(OLD, **container), replace(SERVER, **server), unknown)] == [code]
 
