@@ -5,9 +5,8 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from datetime import datetime
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias, TypeVar
 
 from haop.cluster import Cluster, certificate_expiry, trends
 from haop.doctor import gather_hosts, gather_project, gather_protection
@@ -18,9 +17,8 @@ from haop.model.diagnosis import ContainerFacts, MachineFacts, ServerFacts
 from haop.model.finding import Finding, Gap, not_examined
 from haop.model.server import Role
 from haop.model.service import DiskFacts, State
-from haop.model.status import NodeStatus, Unreachable
+from haop.model.status import ClusterStatus, NodeStatus, Unreachable
 from haop.operations import status
-from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
 from haop.postgres import binaries, examine
 from haop.project import ENV, Project
@@ -31,47 +29,102 @@ from haop.upgrade import stored_results
 
 T = TypeVar("T")
 
-DiskResults: TypeAlias = dict[str, DiskFacts | Gap]
+DiskResults: TypeAlias = Mapping[str, DiskFacts | Gap]
 ContainerResults: TypeAlias = Mapping[str, ContainerFacts | Gap]
+
+
+class _Nodes(NamedTuple):
+    """The fields of `Facts` that depend on what `haop status` has observed."""
+
+    servers: Mapping[str, ServerFacts | Gap]
+    stale_primaries: Mapping[str, bool | Gap]
+    disks: DiskResults
+    containers: ContainerResults
+    unreplicated: tuple[Finding, ...]
+    stale: Mapping[str, str | Gap]
 
 
 def gather(project: Project) -> Facts:
     """Gather all facts once; servers, disks and containers in parallel."""
     cluster = _attempt(lambda: Cluster.of(project, exposed=True))
-    assessment = cluster if isinstance(cluster, Gap) else _attempt(lambda: status.observe(cluster))
-    nodes = [node.name for node in project.spec.nodes]
-    if isinstance(cluster, Gap) or isinstance(assessment, Gap):
-        reason = assessment if isinstance(assessment, Gap) else Gap("")
-        servers: Mapping[str, ServerFacts | Gap] = dict.fromkeys(nodes, reason)
-        stale: Mapping[str, bool | Gap] = dict.fromkeys(nodes, reason)
+    if isinstance(cluster, Gap):
+        return _without_cluster(project, cluster)
+    assessment = _attempt(lambda: status.observe(cluster))
+    if isinstance(assessment, Gap):
+        nodes = _unobserved_nodes(cluster, assessment)
     else:
-        servers = _in_parallel(assessment.status.nodes, partial(_server, cluster))
-        stale = {node.name: _has_primary_data(cluster, node) for node in assessment.status.nodes if _is_stopped(node)}
-    secrets = cluster if isinstance(cluster, Gap) else cluster.secrets
-    node_disks, containers = _examine_containers(project, cluster, assessment)
-    node_probes, expiries = gather_hosts.node_probes(cluster), _certificates(cluster)
+        nodes = _observed_nodes(cluster, assessment.status)
     return Facts(
         spec=project.spec,
-        project=gather_project.examine(project, cluster, secrets, refusal=_refusal(cluster)),
-        secrets=secrets,
+        project=gather_project.examine(project, cluster, cluster.secrets, refusal=_refusal(cluster)),
+        secrets=cluster.secrets,
         machine=_examine_machine(project, cluster),
         assessment=assessment,
-        servers=servers,
-        disks=_with_one_reason(node_disks, servers),
-        containers=containers,
-        stale_primaries=stale,
+        servers=nodes.servers,
+        disks=_with_one_reason(nodes.disks, nodes.servers),
+        containers=nodes.containers,
+        stale_primaries=nodes.stale_primaries,
         etcd_members=gather_hosts.etcd_members(cluster),
         patroni=gather_hosts.patroni(cluster),
-        node_probes=_with_one_reason(node_probes, servers),
+        node_probes=_with_one_reason(gather_hosts.node_probes(cluster), nodes.servers),
         firewall=gather_hosts.firewall_rules(cluster),
-        certificates=_with_one_reason(expiries, servers),
-        pooler=cluster if isinstance(cluster, Gap) else _attempt(lambda: pooler.version(cluster)),
-        orphans=cluster if isinstance(cluster, Gap) else _attempt(lambda: tuple(cluster.runtime.orphans())),
-        unreplicated=_unreplicated(cluster, assessment),
-        stale=_stale(cluster, assessment),
+        certificates=_with_one_reason(certificate_expiry.examine(cluster), nodes.servers),
+        pooler=_attempt(lambda: pooler.version(cluster)),
+        orphans=_attempt(lambda: tuple(cluster.runtime.orphans())),
+        unreplicated=nodes.unreplicated,
+        stale=nodes.stale,
         history=trends.read(project),
         protection=gather_protection.examine(project, cluster),
     )
+
+
+def _without_cluster(project: Project, gap: Gap) -> Facts:
+    """Only the folder and the machine can be examined, as without a usable `.env`."""
+    each_node = dict.fromkeys(_node_names(project), gap)
+    return Facts(
+        spec=project.spec,
+        project=gather_project.examine(project, gap, gap, refusal=gap),
+        secrets=gap,
+        machine=_examine_machine(project, None),
+        assessment=gap,
+        servers=each_node,
+        disks=each_node,
+        containers=dict.fromkeys(_container_names(project), gap),
+        stale_primaries=each_node,
+        etcd_members={"": gap},
+        patroni=gap,
+        node_probes={"": gap},
+        certificates={"": gap},
+        pooler=gap,
+        orphans=gap,
+        history=trends.read(project),
+    )
+
+
+def _observed_nodes(cluster: Cluster, observed: ClusterStatus) -> _Nodes:
+    servers = _in_parallel(observed.nodes, partial(_server, cluster))
+    stale_primaries = {node.name: _has_primary_data(cluster, node) for node in observed.nodes if _is_stopped(node)}
+    in_containers = cluster.project.spec.deployment.in_containers
+    disks, containers = _examine_containers(cluster) if in_containers else (_local_disks(cluster), {})
+    stale = _stale(cluster) if observed.primary else {}
+    return _Nodes(servers, stale_primaries, disks, containers, _unreplicated(cluster, observed), stale)
+
+
+def _unobserved_nodes(cluster: Cluster, gap: Gap) -> _Nodes:
+    """`haop status` has failed. The disks of local processes need neither a server nor Docker."""
+    project = cluster.project
+    each_node = dict.fromkeys(_node_names(project), gap)
+    disks = each_node if project.spec.deployment.in_containers else _local_disks(cluster)
+    return _Nodes(each_node, each_node, disks, dict.fromkeys(_container_names(project), gap), (), {})
+
+
+def _node_names(project: Project) -> list[str]:
+    return [node.name for node in project.spec.nodes]
+
+
+def _container_names(project: Project) -> list[str]:
+    own = (name for name in project.spec.sidecars if name not in project.spec.guests)
+    return [*_node_names(project), *own] if project.spec.deployment.in_containers else []
 
 
 def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerFacts | Gap]) -> Mapping[str, T | Gap]:
@@ -80,22 +133,16 @@ def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerF
     return {name: down.get(name, it) if isinstance(it, Gap) else it for name, it in found.items()}
 
 
-def _certificates(cluster: Cluster | Gap) -> Mapping[str, datetime | Gap]:
-    return {"": cluster} if isinstance(cluster, Gap) else certificate_expiry.examine(cluster)
-
-
-def _unreplicated(cluster: Cluster | Gap, assessment: Assessment | Gap) -> tuple[Finding, ...]:
-    if isinstance(cluster, Gap) or isinstance(assessment, Gap) or not (primary := assessment.status.primary):
+def _unreplicated(cluster: Cluster, observed: ClusterStatus) -> tuple[Finding, ...]:
+    if not (primary := observed.primary):
         return ()
-    found = _attempt(lambda: survey(primary, assessment.status.standbys, cluster.accounts))
+    found = _attempt(lambda: survey(primary, observed.standbys, cluster.accounts))
     if isinstance(found, Gap):
         return (not_examined("what the standbys lack", found.why),)
     return tuple(for_doctor(cluster.project.spec, found))
 
 
-def _stale(cluster: Cluster | Gap, assessment: Assessment | Gap) -> Mapping[str, str | Gap]:
-    if isinstance(cluster, Gap) or isinstance(assessment, Gap) or not assessment.status.primary:
-        return {}
+def _stale(cluster: Cluster) -> Mapping[str, str | Gap]:
     found = _attempt(lambda: stored_results.stale(cluster))
     return {"": found} if isinstance(found, Gap) else found
 
@@ -131,10 +178,8 @@ def _has_primary_data(cluster: Cluster, node: NodeStatus) -> bool | Gap:
     return Gap(f"{node.name}: {answer.why}", failed=True) if isinstance(answer, Gap) else answer
 
 
-def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
+def _refusal(cluster: Cluster) -> tuple[str, str] | Gap | None:
     """The message and hint with which `haop up` would refuse to start."""
-    if isinstance(cluster, Gap):
-        return cluster
     try:
         cluster.runtime.check(cluster.settings())
         if gather_project.has_certificates(cluster.project):
@@ -146,14 +191,14 @@ def _refusal(cluster: Cluster | Gap) -> tuple[str, str] | Gap | None:
     return None
 
 
-def _examine_machine(project: Project, cluster: Cluster | Gap) -> MachineFacts:
+def _examine_machine(project: Project, cluster: Cluster | None) -> MachineFacts:
     """Examine the machine that the servers run on; with containers, the Docker host."""
     memory, engine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"), None
     if project.spec.hosts:
         problems = tuple(_problems(_check_compose))  # the Docker daemons are on the hosts
     elif project.spec.deployment.in_containers:
         problems = tuple(_problems(_check_docker, _check_compose))
-        if not problems and not isinstance(cluster, Gap):
+        if cluster and not problems:
             memory, engine = _docker_machine(project, cluster) or (memory, None)
     else:
         problems = tuple(_missing_programs(project))
@@ -198,20 +243,14 @@ def _missing_programs(project: Project) -> Iterator[tuple[str, str]]:
         yield problem.message, problem.hint or ""
 
 
-def _examine_containers(
-    project: Project, cluster: Cluster | Gap, assessment: Assessment | Gap
-) -> tuple[DiskResults, ContainerResults]:
+def _local_disks(cluster: Cluster) -> DiskResults:
+    return {name: cluster.runtime.disk(name) for name in _node_names(cluster.project)}
+
+
+def _examine_containers(cluster: Cluster) -> tuple[DiskResults, ContainerResults]:
     """Each node's disk, and each service's container."""
-    nodes = [node.name for node in project.spec.nodes]
-    own = (name for name in project.spec.sidecars if name not in project.spec.guests)
-    services = [*nodes, *own] if project.spec.deployment.in_containers else []
-    reason = next((gap for gap in (cluster, assessment) if isinstance(gap, Gap)), None)
-    if isinstance(cluster, Gap):
-        return dict.fromkeys(nodes, cluster), dict.fromkeys(services, cluster)
-    if not project.spec.deployment.in_containers:
-        return {name: cluster.runtime.disk(name) for name in nodes}, {}
-    if reason:
-        return dict.fromkeys(nodes, reason), dict.fromkeys(services, reason)
+    project = cluster.project
+    nodes, services = _node_names(project), _container_names(project)
     hashes = {} if project.spec.hosts else _hashes(cluster)
     with ThreadPoolExecutor(max_workers=len(services), thread_name_prefix="doctor") as pool:
         results = dict(zip(services, pool.map(lambda s: _container(cluster, s, hashes), services), strict=True))

@@ -32,10 +32,8 @@ class Rules:
     script: str
 
 
-def etcd_members(cluster: Cluster | Gap) -> Mapping[str, EtcdMemberFacts | Gap]:
+def etcd_members(cluster: Cluster) -> Mapping[str, EtcdMemberFacts | Gap]:
     """Each member of etcd, by its host; none without etcd."""
-    if isinstance(cluster, Gap):
-        return {"": cluster}
     if not (hosts_spec := cluster.project.spec.hosts):
         return {}
 
@@ -49,10 +47,8 @@ def etcd_members(cluster: Cluster | Gap) -> Mapping[str, EtcdMemberFacts | Gap]:
         return dict(zip(hosts_spec.voters, pool.map(examine_member, hosts_spec.voters), strict=True))
 
 
-def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
+def patroni(cluster: Cluster) -> Mapping[str, Any] | Gap:
     """Patroni's settings in etcd, as the first Patroni that answers reads them; empty without Patroni."""
-    if isinstance(cluster, Gap):
-        return cluster
     if not (hosts_spec := cluster.project.spec.hosts):
         return {}
     reasons = []
@@ -69,9 +65,9 @@ def patroni(cluster: Cluster | Gap) -> Mapping[str, Any] | Gap:
     return Gap(f"Patroni's settings: {'; '.join(reasons)}", failed=True)
 
 
-def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
+def firewall_rules(cluster: Cluster) -> tuple[Rules, ...]:
     """The rules for the hosts; none while the address of a host or of the operators is unknown."""
-    if isinstance(cluster, Gap) or not isinstance(cluster.runtime, HostsRuntime):
+    if not isinstance(cluster.runtime, HostsRuntime):
         return ()
     spec = cluster.project.spec
     try:
@@ -83,10 +79,8 @@ def firewall_rules(cluster: Cluster | Gap) -> tuple[Rules, ...]:
     return nftables_rules(spec, admitted, ssh) if known else ()
 
 
-def node_probes(cluster: Cluster | Gap) -> Mapping[str, HostFacts | Gap]:
+def node_probes(cluster: Cluster) -> Mapping[str, HostFacts | Gap]:
     """Per node, from its container: the reachability of the other hosts' running services, and its image."""
-    if isinstance(cluster, Gap):
-        return {"": cluster}
     if not (hosts_spec := cluster.project.spec.hosts):
         return {}
     from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker

@@ -20,9 +20,7 @@ from haop.project import Project, relation
 from haop.project.relation import Relation
 
 
-def examine(project: Project, cluster: Cluster | Gap) -> ProtectionFacts:
-    if isinstance(cluster, Gap):
-        return ProtectionFacts()
+def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
     own = relation.read(project.records) if relation.stage_of(project.records) else None
     return ProtectionFacts(
         boot=_boot(project),
