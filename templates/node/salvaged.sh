@@ -1,5 +1,42 @@
 # --- A crashed primary whose WAL ends where the new primary's timeline begins, as after a complete salvage.
 # It needs no pg_rewind and no checkpoint of the primary: only recovery that writes no WAL, which crash recovery would.
+#
+# pg_rewind undoes changes that the new primary does not have. Skipping it is safe if these data have no such change:
+#
+# 1. All WAL of this node is also the primary's. Its timeline is an ancestor of the primary's, with the same history, and
+#    its last complete record ends exactly at the fork. No valid record follows: that would be a sign of damage, not of
+#    the end. (crashed_at_fork)
+# 2. No data page is ahead of that WAL, because PostgreSQL flushes a record before it writes the page that the record
+#    changes. As crash recovery does, this trusts the disk to keep what was flushed.
+# 3. Files and folders do not follow that rule: they may be created before their record is flushed. So a cluster with
+#    tablespaces is left to pg_rewind (crashed_at_fork), and so is a node with a file whose name the new primary could
+#    give to another table (has_unlogged_file_names).
+# 4. The replay adds no WAL. It is archive recovery of this node's own timeline, which shuts down at its target and is
+#    never promoted. Crash recovery would write a checkpoint at the fork, and so diverge. (replay_to_fork)
+# 5. The replay has reached the fork: the control file says so, not an exit code. The data are then those of a standby
+#    that has replayed up to the fork. (is_replayed_to_fork)
+# 6. The bytes after the fork are at most an incomplete record, which no client has seen committed. Only its first
+#    8 bytes are erased, and only after all checks have passed. (erase_record_at_fork)
+#
+# If a check fails, prepare_to_follow in rewind.sh goes on with pg_rewind: a replay changes the data only as crash
+# recovery would. If the script is killed, the marker "rejoin", written before the replay, keeps the node from starting
+# as a primary. The file $replaying keeps the next start from taking the data for a standby's, or for cleanly shut
+# down, so all checks run again.
+#
+# The functions share global variables, and must be called in the order of prepare_to_follow. They read:
+#
+#   mine                        this node's timeline (role.sh)
+#   primary, primary_timeline   the new primary (peers.sh)
+#   spaces, spaces_here         the tablespaces of the primary (tablespaces.sh), and of this node (role.sh)
+#   marker, replaying           the fence marker (fence.sh), and the name of the file above (lib.sh)
+#
+# They set, themselves or through the functions that they call:
+#
+#   crashed_at_fork   history, fork, own (timelines.sh); size, to, damaged and the others of list_segments (wal.sh);
+#                       last_record. The later functions read history, fork, size and last_record.
+#   replay_to_fork    result, the server's output, which is_replayed_to_fork reads; seal (fence.sh)
+#
+# at, near, target, why, next_oid, since, begun, newest and reserved are temporary.
 
 log_rewind_needed() { log_line LOG "pg_rewind is needed: $1"; }
 
