@@ -8,7 +8,7 @@ from datetime import timedelta
 from haop.backup import choice, repository
 from haop.backup.choice import WalRun
 from haop.backup.config import Archive, Offsite
-from haop.backup.repository import Backup, Health, History, Line, Repository
+from haop.backup.repository import Backup, Health, History, Lineage, Repository
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
@@ -46,14 +46,14 @@ def contents(cluster: Cluster) -> Repository:
     return _longest(cluster)[1]
 
 
-def former_histories(cluster: Cluster, found: Repository) -> Sequence[Line]:
+def former_histories(cluster: Cluster, found: Repository) -> Sequence[Lineage]:
     """What upgrades have set aside in that repository. Works also while the cluster is down or lost."""
     if not found.former:
         return ()
     services = BackupService.all_of(cluster, running=False)
     service = _longest(cluster)[0] if len(services) > 1 else services[0]
     with started(cluster, service.name):
-        return service.former_lines(found)
+        return service.former_lineages(found)
 
 
 def _longest(cluster: Cluster) -> tuple[BackupService, Repository]:
@@ -73,11 +73,11 @@ def _longest(cluster: Cluster) -> tuple[BackupService, Repository]:
     return next(each for each in found if span(each[1]) >= longest - 1 and (longest < 0 or each[1].backups))
 
 
-def offsite_contents(cluster: Cluster) -> Sequence[Line]:
+def offsite_contents(cluster: Cluster) -> Sequence[Lineage]:
     """The contents of the offsite store. Works also while the cluster is down or lost."""
     store = OffsiteStore.of(cluster)
     with started(cluster, Offsite.name):
-        return store.lines()
+        return store.lineages()
 
 
 def take(cluster: Cluster, progress: Progress, *, full: bool, unless_restorable: bool = False) -> Backup:

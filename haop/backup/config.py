@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
+from haop.backup.layout import HISTORY_FILES
 from haop.errors import BadConfiguration
 from haop.model import authentication
 from haop.model.authentication import ADMIN, ADMIN_KEY
@@ -103,7 +104,7 @@ class Archive(Sidecar):
 
     @property
     def template_values(self) -> Mapping[str, object]:
-        return {"ambiguous_keep": self.ambiguous_keep}
+        return {"ambiguous_keep": self.ambiguous_keep, "history_files": HISTORY_FILES}
 
     @property
     def wal(self) -> PurePosixPath:

@@ -49,8 +49,8 @@ def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bo
 
 
 def begin_offsite_line(cluster: Cluster) -> None:
-    """Upload to a new line of the store, so that a restore takes that of the cluster's predecessor as ended."""
-    # Without the mark `haop status` reports a second writer, and a restore asks for the line.
+    """Upload to a new lineage of the store, so that a restore takes that of the cluster's predecessor as ended."""
+    # Without the mark `haop status` reports a second writer, and a restore asks for the lineage.
     with suppress(HaopError), started(cluster, Archive.name):
         BackupService.of(cluster).run("restored")
 

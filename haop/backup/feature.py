@@ -278,12 +278,12 @@ def _second_writers(found: "Health", now: datetime) -> Iterator[Finding]:
             hint="if it was a rehearsal, delete that folder of the repository; for the next one: haop copy",
         )
     if found.second_writer and now - found.second_writer[0] < _SECOND_WRITER_WINDOW:
-        at, line = found.second_writer
+        at, lineage = found.second_writer
         yield Finding(
             code="offsite-second-writer",
             severity=Severity.WARNING,
             node="offsite",
-            message=f"another cluster has written to the offsite store {elapsed(at, now)} ago, as the line {line}",
+            message=f"another cluster has written to the offsite store {elapsed(at, now)} ago, as the line {lineage}",
             hint="remove [offsite] from the one that is not production; see both: haop backup list --offsite",
         )
 

@@ -6,31 +6,11 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from haop.backup.config import A_FOLDER, DOCKER_DATA, FOLDER, Archive, archives
+from haop.backup.layout import FETCHING, IDENTIFIER, SWITCHING, may_precede_identifier
 from haop.cluster import Cluster
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.sections import layout
 from haop.model.service import State
-
-_MARK = "system_identifier"  # see backup.sh
-_FETCHING = "fetching"  # see offsite.sh
-_SWITCHING = "switching"  # see former.sh
-# Entries left by an interrupted initialisation, or found on a new disk.
-_EXPECTED_ENTRIES = {
-    "README.txt",
-    "wal",
-    "backups",
-    "abandoned",
-    "segment_size",
-    "version",
-    "ended",
-    "relatives",
-    "former",
-    "points",
-    "undone",
-    "lost+found",
-    _FETCHING,
-}
-_SCRIPT_PREFIXES = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")
 
 
 def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False) -> None:
@@ -52,14 +32,14 @@ def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False)
         raise Refused(f"backup.repository: {folder} is a symbolic link", hint=f"name the folder: {folder.resolve()}")
     if folder.resolve() == root or folder.resolve() in root.parents or root in folder.resolve().parents:
         raise Refused(f"backup.repository: {folder} shares a folder with the project", hint="choose one elsewhere")
-    if not restoring and _has(folder, _FETCHING, if_denied=False):
+    if not restoring and _has(folder, FETCHING, if_denied=False):
         raise Refused(f"{folder} was being filled from the offsite store", hint="to resume: haop up --from-backup")
-    if _has(folder, _SWITCHING, if_denied=False):
+    if _has(folder, SWITCHING, if_denied=False):
         if switching:
             return
         raise Refused(f"an upgrade was interrupted while it changed {folder}", hint="repeat that haop upgrade")
     if not has_backups(folder):
-        if unexpected := sorted(each.name for each in folder.iterdir() if _is_unexpected(each.name)):
+        if unexpected := sorted(each.name for each in folder.iterdir() if not may_precede_identifier(each.name)):
             hint = "the backups need a folder of their own: create an empty one"
             raise Refused(f"backup.repository: {folder} has other files, such as {unexpected[0]}", hint=hint)
     elif not restoring and _is_empty(cluster):
@@ -77,7 +57,7 @@ def require_mounted(cluster: Cluster) -> None:
             hint = "mount its disk; to do without backups, remove [backup] from haop.toml; then: haop up"
             where = f" on {cluster.project.spec.host_of(name)}" if archive.second_host else ""
             raise Refused(
-                f"{archive.repository}{where} is not the cluster's backup repository: it has no {_MARK}", hint=hint
+                f"{archive.repository}{where} is not the cluster's backup repository: it has no {IDENTIFIER}", hint=hint
             )
 
 
@@ -85,9 +65,9 @@ def _is_repository(cluster: Cluster, name: str) -> bool:
     """Whether the folder of that service has been one; over hosts, true without its container."""
     folder = Path(archives(cluster.project.spec.sidecars)[name].repository)
     if not cluster.project.spec.hosts:
-        return has_backups(folder) or _has(folder, _SWITCHING, if_denied=False)
+        return has_backups(folder) or _has(folder, SWITCHING, if_denied=False)
     containers = cluster.runtime.containers(name)
-    paths = (PurePosixPath(folder, file) for file in (_MARK, _SWITCHING))
+    paths = (PurePosixPath(folder, file) for file in (IDENTIFIER, SWITCHING))
     return not containers.inspect(name) or any(containers.files.read(name, each) is not None for each in paths)
 
 
@@ -122,7 +102,7 @@ def check_new(base: Path, name: str, project: Path) -> Path:
     if folder.is_dir() and has_backups(folder):
         hint = "choose an empty one; to restore them, name it under [backup] in haop.toml: haop up --from-backup"
         raise Refused(f"--backup: {folder} has the backups of another cluster, or cannot be read", hint=hint)
-    if unexpected := [*filter(_is_unexpected, entries)]:
+    if unexpected := [entry for entry in entries if not may_precede_identifier(entry)]:
         hint = f"the backups need a folder of their own, such as {folder / project.name}"
         raise Refused(f"--backup: {folder} has other files, such as {unexpected[0]}", hint=hint)
     return folder
@@ -135,10 +115,6 @@ def is_on_disk_of_new_cluster(folder: Path, project: Path) -> bool:
         return next(each.stat().st_dev for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110
 
     return device(folder) == device(DOCKER_DATA if DOCKER_DATA.is_dir() else project)
-
-
-def _is_unexpected(name: str) -> bool:
-    return name not in _EXPECTED_ENTRIES and not name.startswith(_SCRIPT_PREFIXES)
 
 
 def check_on_host(cluster: Cluster) -> None:
@@ -157,7 +133,7 @@ def check_on_host(cluster: Cluster) -> None:
         if any(cluster.runtime.containers(name).files.read(name, path) for name, path in version_files.items()):
             return
         for name in archives(spec.sidecars):
-            if cluster.runtime.containers(name).files.read(name, PurePosixPath(archive.repository, _MARK)):
+            if cluster.runtime.containers(name).files.read(name, PurePosixPath(archive.repository, IDENTIFIER)):
                 raise _lost_cluster_error(archive)
 
 
@@ -168,7 +144,7 @@ def _lost_cluster_error(archive: Archive) -> Refused:
 
 def has_backups(folder: Path) -> bool:
     """Whether the folder is a repository. A repository may be readable only by the servers' user."""
-    return _has(folder, _MARK, if_denied=True)
+    return _has(folder, IDENTIFIER, if_denied=True)
 
 
 def _has(folder: Path, name: str, *, if_denied: bool) -> bool:

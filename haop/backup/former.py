@@ -8,51 +8,51 @@ from datetime import datetime
 
 from haop.backup import choice
 from haop.backup.choice import Target
-from haop.backup.repository import Line
+from haop.backup.repository import Lineage
 from haop.errors import Refused
 
 
-def copy_command(line: Line, *, offsite: bool) -> str:
-    """The command that restores the latest state of a line."""
-    version = line.repository.postgres or "VERSION"
-    return f"haop copy ../postgres{version}{' --offsite' if offsite else ''} --line {line.name} --postgres {version}"
+def copy_command(lineage: Lineage, *, offsite: bool) -> str:
+    """The command that restores the latest state of a lineage."""
+    version = lineage.repository.postgres or "VERSION"
+    return f"haop copy ../postgres{version}{' --offsite' if offsite else ''} --line {lineage.name} --postgres {version}"
 
 
-def require_present(target: Target, lines: Sequence[Line], now: datetime, *, offsite: bool) -> None:
-    """Refuse a target that a former history among these lines has.
+def require_present(target: Target, lineages: Sequence[Lineage], now: datetime, *, offsite: bool) -> None:
+    """Refuse a target that a former history among these lineages has.
 
     Raises:
         Refused: the hint has the command that restores it.
     """
-    if not (having := [line for line in lines if _has(line, target, now)]):
+    if not (having := [lineage for lineage in lineages if _has(lineage, target, now)]):
         return
     option = f"--to-time '{target.time.astimezone().isoformat(' ')}'" if target.time else f"--to-name {target.name}"
-    commands = " or ".join(f"{copy_command(line, offsite=offsite)} {option}" for line in having)
-    versions = " and ".join(dict.fromkeys(str(line.repository.postgres or "?") for line in having))
+    commands = " or ".join(f"{copy_command(lineage, offsite=offsite)} {option}" for lineage in having)
+    versions = " and ".join(dict.fromkeys(str(lineage.repository.postgres or "?") for lineage in having))
     raise Refused(
         f"that moment is in the backups of PostgreSQL {versions}, which an upgrade has set aside",
         hint=f"restore it as a new project, and take what you need from there with pg_dump: {commands}",
     )
 
 
-def _has(line: Line, target: Target, now: datetime) -> bool:
-    ended = line.repository.ended
+def _has(lineage: Lineage, target: Target, now: datetime) -> bool:
+    ended = lineage.repository.ended
     if not ended or not (target.name or (target.time and target.time <= ended)):  # every history has the same LSNs
         return False
     try:
-        choice.route(line.repository, target, now)
+        choice.route(lineage.repository, target, now)
     except Refused:
         return False
     return True
 
 
-def require_version(line: Line, postgres: int) -> None:
+def require_version(lineage: Lineage, postgres: int) -> None:
     """Refuse the backups of another major version: its WAL would look damaged.
 
     Raises:
         Refused: the hint says how to choose that version.
     """
-    if (stored := line.repository.postgres) and stored != postgres:
+    if (stored := lineage.repository.postgres) and stored != postgres:
         raise Refused(
             f"these are backups of PostgreSQL {stored}, which PostgreSQL {postgres} cannot restore",
             hint=f"set postgres = {stored} in haop.toml, with programs or an image of that version, and repeat the "

@@ -10,7 +10,7 @@ from haop.backup import choice, folder, former, repository
 from haop.backup.choice import Target
 from haop.backup.config import Offsite, archives
 from haop.backup.recovery import Recovery
-from haop.backup.repository import Backup, History, Line, Repository, local_time
+from haop.backup.repository import Backup, History, Lineage, Repository, local_time
 from haop.backup.restore import require_hosts, restorable, restore_node
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.cluster import Cluster, adopted_volume
@@ -24,7 +24,7 @@ from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
-_LAST_SEGMENTS = 8  # segments to scan for the last commit of a line
+_LAST_SEGMENTS = 8  # segments to scan for the last commit of a lineage
 _TIMELINE = "timeline-"
 
 
@@ -34,8 +34,8 @@ class Request:
 
     target: Target
     accept_loss: bool = False
-    line: str | None = None
-    ask: Callable[[Sequence[Line]], Line]  # asks which of several lines to restore
+    line: str | None = None  # the lineage that --line names
+    ask: Callable[[Sequence[Lineage]], Lineage]  # asks which of several lineages to restore
     confirm: Callable[[str], bool]  # asks whether to continue although commits may be missing
 
 
@@ -46,106 +46,108 @@ class Origin:
         """With a store, the service's repository starts empty, and the needed files are fetched into it."""
         self._service, self._store, self._progress = service, store, progress
         self._postgres = service.cluster.project.spec.postgres
-        self._line: Line | None = None
+        self._lineage: Lineage | None = None
         self._fetched: str | None = None  # the first segment
 
     def recovery(self, request: Request) -> Recovery:
-        """Choose the line and the backup.
+        """Choose the lineage and the backup.
 
         Raises:
-            Refused: the target cannot be reached, or the line is ambiguous.
+            Refused: the target cannot be reached, or the lineage is ambiguous.
         """
         with self._progress.step("list the offsite store" if self._store else "read the repository"):
-            found = self._store.lines() if self._store else self._local_lines()
+            found = self._store.lineages() if self._store else self._local_lineages()
         if not found:
             hint = (
                 "check [offsite] in haop.toml and OFFSITE_PASSWORD in .env; if the backups were deleted, the key needs "
                 "the right to list and read versions"
             )
             raise Refused("the offsite store has no backup that OFFSITE_PASSWORD opens", hint=hint)
-        self._line = line = self._choose(found, request)
+        self._lineage = lineage = self._choose(found, request)
         try:
-            former.require_version(line, self._postgres)
-            recovery = self._recover(line.repository, request)
+            former.require_version(lineage, self._postgres)
+            recovery = self._recover(lineage.repository, request)
             if request.line is None and (concurrent := self._concurrent_timelines(recovery)):
                 recovery = self._recover(request.ask(concurrent).repository, request)
             _confirm_possible_loss(recovery, request)
             recovery.require_target()
         except Refused as error:
-            if request.line is None and not line.repository.ended:
+            if request.line is None and not lineage.repository.ended:
                 former.require_present(request.target, found, SYSTEM_CLOCK.now(), offsite=self._store is not None)
-            if others := [str(each) for each in found if each.name != line.name]:
+            if others := [str(each) for each in found if each.name != lineage.name]:
                 error.hint = f"{error.hint}. Or choose another line with --line: {'. '.join(others)}"
             raise
-        if line.repository.ended and request.line is None:
-            recovery.warnings.append(f"this is the line {line}; what was written after that is not in it")
-        elif line.restored_at and request.line is None and len(repository.active_lines(found)) == 1:
-            recovery.warnings.append(f"this is the line {line}. For an earlier one see: haop backup list --offsite")
+        if lineage.repository.ended and request.line is None:
+            recovery.warnings.append(f"this is the line {lineage}; what was written after that is not in it")
+        elif lineage.restored_at and request.line is None and len(repository.active_lineages(found)) == 1:
+            recovery.warnings.append(f"this is the line {lineage}. For an earlier one see: haop backup list --offsite")
         return recovery
 
     def fetch_rest(self) -> str | None:
         """Fetch the other backups and the older WAL once the cluster runs. Returns the error message, if any."""
-        if self._store and self._line and self._fetched:
+        if self._store and self._lineage and self._fetched:
             try:
                 with self._progress.step("the cluster is running; fetch the other backups from the offsite store"):
-                    self._store.fetch_rest(self._line, self._fetched)
+                    self._store.fetch_rest(self._lineage, self._fetched)
             except HaopError as error:
                 return f"the other backups were not fetched from the offsite store: {error.message}"
         return None
 
-    def _local_lines(self) -> Sequence[Line]:
+    def _local_lineages(self) -> Sequence[Lineage]:
         own = self._service.read(nowait=True)
-        found = [Line(name=repository.ORIGINAL_LINE, repository=own)]
+        found = [Lineage(name=repository.ORIGINAL_LINEAGE, repository=own)]
         for writer in own.health.displaced:
             other = self._service.displaced(writer).read(nowait=True)
             found.append(
-                Line(name=writer, repository=other, restored_at=other.restores[-1].at if other.restores else None)
+                Lineage(name=writer, repository=other, restored_at=other.restores[-1].at if other.restores else None)
             )
-        return [*found, *self._service.former_lines(own)]
+        return [*found, *self._service.former_lineages(own)]
 
-    def _choose(self, found: Sequence[Line], request: Request) -> Line:
+    def _choose(self, found: Sequence[Lineage], request: Request) -> Lineage:
         if request.line and request.line.removeprefix(_TIMELINE).isdecimal():
             timeline = int(request.line.removeprefix(_TIMELINE))
             if timeline in {1, *found[0].repository.histories}:
                 return replace(found[0], repository=_up_to_timeline(found[0].repository, timeline))
         if request.line:
-            line = next((each for each in found if each.name == request.line), None)
-            if line is None:
+            lineage = next((each for each in found if each.name == request.line), None)
+            if lineage is None:
                 raise Refused(f"there is no line '{request.line}'", hint=". ".join(map(str, found)))
         elif len(possible := self._candidates(found)) > 1:
             with self._progress.step("read the last commit of each line"):
                 possible = [replace(each, commit=self._last_commit_of(each)) for each in possible]
-            line = request.ask(possible)
+            lineage = request.ask(possible)
         else:
-            (line,) = possible
-        if self._service.read_only and line.name in found[0].repository.former:
-            self._service = self._service.former(line.name)
-        elif not self._store and line.name != repository.ORIGINAL_LINE:
+            (lineage,) = possible
+        if self._service.read_only and lineage.name in found[0].repository.former:
+            self._service = self._service.former(lineage.name)
+        elif not self._store and lineage.name != repository.ORIGINAL_LINEAGE:
             hint = (
                 "move that folder elsewhere, name it as backup.repository in the haop.toml of a project that is not "
                 "running, and repeat the command there without --line"
             )
-            if line.repository.ended:
-                hint = f"{former.copy_command(line, offsite=False)}; or {hint}"
-            raise Refused(f"the line {line.name} has a repository of its own: {line.repository.folder}", hint=hint)
-        return line
+            if lineage.repository.ended:
+                hint = f"{former.copy_command(lineage, offsite=False)}; or {hint}"
+            raise Refused(
+                f"the line {lineage.name} has a repository of its own: {lineage.repository.folder}", hint=hint
+            )
+        return lineage
 
-    def _candidates(self, found: Sequence[Line]) -> Sequence[Line]:
-        """The lines that may be production."""
+    def _candidates(self, found: Sequence[Lineage]) -> Sequence[Lineage]:
+        """The lineages that may be production."""
         if self._store:
-            return repository.active_lines(found)
-        return [line for line in found if line.name not in found[0].repository.former]
+            return repository.active_lineages(found)
+        return [lineage for lineage in found if lineage.name not in found[0].repository.former]
 
-    def _last_commit_of(self, line: Line) -> datetime | None:
-        if line.repository.postgres not in {None, self._postgres}:
+    def _last_commit_of(self, lineage: Lineage) -> datetime | None:
+        if lineage.repository.postgres not in {None, self._postgres}:
             return None
-        content, history = line.repository, line.repository.history
+        content, history = lineage.repository, lineage.repository.history
         first = next(iter(content.numbers(history)[-_LAST_SEGMENTS:]), 0)
         service = self._service
         if self._store:
-            self._store.fetch(line, content.name(content.highest, first))
-        elif line.name != repository.ORIGINAL_LINE:
-            service = service.displaced(line.name)
+            self._store.fetch(lineage, content.name(content.highest, first))
+        elif lineage.name != repository.ORIGINAL_LINEAGE:
+            service = service.displaced(lineage.name)
         return _last_commit(service, content, history, first)
 
     def _recover(self, content: Repository, request: Request) -> Recovery:
@@ -156,12 +158,12 @@ class Origin:
             return Recovery(self._service, content, request.target, accept_loss=request.accept_loss, fetch=fetch)
 
     def _fetch(self, segment: str, backups: Sequence[str] = ()) -> None:
-        if self._store and self._line:
-            self._store.fetch(self._line, segment, backups)
+        if self._store and self._lineage:
+            self._store.fetch(self._lineage, segment, backups)
             first = self._fetched or segment
             self._fetched = min(segment[:8], first[:8]) + min(segment[8:], first[8:])
 
-    def _concurrent_timelines(self, recovery: Recovery) -> Sequence[Line]:
+    def _concurrent_timelines(self, recovery: Recovery) -> Sequence[Lineage]:
         """In format 2, a restored cluster wrote to the original's store, and both may have run at the same time."""
         content, history = recovery.repository, recovery.route.history
         if history != content.history or recovery.route.lsn:
@@ -176,13 +178,13 @@ class Origin:
             # Both ran at the same time if the new timeline has a transaction before the last commit of the old one.
             if commit and self._service.scan(choice.wal_run(content, history, fork.at).arguments(commit)).stop:
                 truncated, restored_at = _up_to_timeline(content, fork.timeline), began
-                found.append(Line(name=f"{_TIMELINE}{fork.timeline}", repository=truncated, commit=commit))
+                found.append(Lineage(name=f"{_TIMELINE}{fork.timeline}", repository=truncated, commit=commit))
         if not found:
             return ()
         commit = _last_commit(self._service, content, history, content.number(history.forks[-1].at))
         return [
             *found,
-            Line(name=f"{_TIMELINE}{history.timeline}", repository=content, restored_at=restored_at, commit=commit),
+            Lineage(name=f"{_TIMELINE}{history.timeline}", repository=content, restored_at=restored_at, commit=commit),
         ]
 
 

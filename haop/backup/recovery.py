@@ -89,7 +89,7 @@ class Recovery:
                 try:
                     recovery = cls(service, found, target, accept_loss=accept_loss)
                 except Refused:
-                    former.require_present(target, service.former_lines(found), SYSTEM_CLOCK.now(), offsite=False)
+                    former.require_present(target, service.former_lineages(found), SYSTEM_CLOCK.now(), offsite=False)
                     raise
                 if not recovery._archive_is_behind():
                     break

@@ -1,7 +1,8 @@
 """The contents of a backup repository, parsed from `backup.sh state` or, for a store, `offsite.sh list`. Pure.
 
-A "line" is the backups and WAL that one cluster has written. A cluster restored from backups starts a new line,
-and so does an upgrade to another major version, after which the line before is a "former history".
+A lineage is the backups and WAL that one cluster has written; `--line`, messages and the store call it a "line". A
+cluster restored from backups starts a new lineage, and so does an upgrade to another major version, after which the
+lineage before is a "former history". `layout.py` explains the names of a repository's files.
 """
 
 import re
@@ -29,15 +30,17 @@ _SECOND = timedelta(seconds=1)  # the time of a file is known to the second
 _SEGMENT_SIZES = {str(2**power) for power in range(20, 31)}
 _BACKUP_FILE = re.compile(r"backups/(\d{8}T\d{6}Z)(/.+|\.tar\.gz)")
 _ENDS_AT = re.compile(r"timeline (\d+) of the primary ends at (\S+),")
-# The text fields of `Health`, by the first word of their line in `backup.sh health`.
-_HEALTH_TEXTS = {
+# The first word of a line of `backup.sh health`, where it is not plain. Running services of every release print these.
+_REINITIALISED, _SECOND_WRITER = "anew", "rival"
+_OFFSITE_SYNCED, _OFFSITE_ERROR = "copied", "uncopied"
+_HEALTH_TEXTS = {  # with the text field of `Health` that has the rest of the line
     "failed": "backup_error",
     "untried": "test_error",
     "elsewhere": "offsite_backup",
     "conflict": "conflict",
 }
 
-ORIGINAL_LINE = "original"  # the line of the cluster that was not restored from backups
+ORIGINAL_LINEAGE = "original"  # the lineage of the cluster that was not restored from backups
 _NEVER = datetime.min.replace(tzinfo=UTC)
 
 
@@ -187,9 +190,7 @@ class Health:
     free_share: float | None = None
     conflict: str | None = None  # why this cluster must not write to the repository
     displaced: tuple[str, ...] = ()  # other clusters that wrote to it; their files are in `displaced/`
-    second_writer: tuple[datetime, str] | None = (
-        None  # when another cluster last wrote to the offsite store, and its line
-    )
+    second_writer: tuple[datetime, str] | None = None  # another cluster's last write to the store, and its lineage
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -354,23 +355,23 @@ def parse_health(lines: Iterable[str]) -> Health:
                     values |= {"current": _parse_time(at), "received": (int(timeline), Lsn.parse(lsn))}
                 case ["current", at]:
                     values["current"] = _parse_time(at)
-                case ["copied", at]:
+                case [key, at] if key == _OFFSITE_SYNCED:
                     values["offsite_synced_at"] = _parse_time(at)
                 case ["free", free, total]:
                     values |= {"free_bytes": int(free) * 1024, "free_share": int(free) / max(int(total), 1)}
                 case ["restorable", *backup]:
                     values |= {"restorable": bool(backup), "newest": _start_time(backup[0]) if backup else None}
-                case ["anew", _]:
+                case [key, _] if key == _REINITIALISED:
                     values["reinitialised"] = True
                 case ["complete", _]:
                     values["complete"] = True
-                case ["uncopied", at, *words]:
+                case [key, at, *words] if key == _OFFSITE_ERROR:
                     values |= {"offsite_error": " ".join(words), "offsite_error_since": _parse_time(at)}
                 case [key, *words] if key in _HEALTH_TEXTS:
                     values[_HEALTH_TEXTS[key]] = " ".join(words)
                 case ["displaced", name]:
                     values["displaced"] = (*values.get("displaced", ()), name)
-                case ["rival", at, name]:
+                case [key, at, name] if key == _SECOND_WRITER:
                     values["second_writer"] = _parse_time(at), name
     return Health(**values)
 
@@ -400,7 +401,7 @@ def local_time(moment: datetime) -> str:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Line:
+class Lineage:
     """The backups and WAL that one cluster has written."""
 
     name: str
@@ -422,8 +423,11 @@ class Line:
         )
 
 
-def parse_lines(printed: Iterable[str]) -> Sequence[Line]:
-    """Parse the output of `offsite.sh list`: the lines that have backups or WAL, the oldest first."""
+Line = Lineage  # the name that haop.cli imports
+
+
+def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
+    """Parse the output of `offsite.sh list`: the lineages that have backups or WAL, the oldest first."""
     sections: list[tuple[list[str], list[str]]] = []
     for text in printed:
         if text.startswith("line "):
@@ -439,39 +443,39 @@ def parse_lines(printed: Iterable[str]) -> Sequence[Line]:
         )
         # A store of format 2 has no file "writer".
         last_write = last_write or max((each.written for each in content.segments.values()), default=None)
-        if name != ORIGINAL_LINE:
+        if name != ORIGINAL_LINEAGE:
             restored_at = restored_at or datetime.strptime(name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
         if content.segments or content.backups:
             found.append(
-                Line(
+                Lineage(
                     name=name,
                     repository=content,
-                    restored_at=None if name == ORIGINAL_LINE else restored_at,
+                    restored_at=None if name == ORIGINAL_LINEAGE else restored_at,
                     last_write=last_write,
                 )
             )
-    return sorted(found, key=lambda line: line.restored_at or _NEVER)
+    return sorted(found, key=lambda lineage: lineage.restored_at or _NEVER)
 
 
-def active_lines(lines: Sequence[Line]) -> Sequence[Line]:
-    """The lines that may be production.
+def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
+    """The lineages that may be production.
 
-    A line has ended if an upgrade has set it aside, or if another was created after its last write.
+    A lineage has ended if an upgrade has set it aside, or if another was created after its last write.
     """
     return [
-        line
-        for line in lines
-        if not line.repository.ended
+        lineage
+        for lineage in lineages
+        if not lineage.repository.ended
         and not any(
-            other is not line and other.restored_at and other.restored_at >= (line.last_write or _NEVER)
-            for other in lines
+            other is not lineage and other.restored_at and other.restored_at >= (lineage.last_write or _NEVER)
+            for other in lineages
         )
-    ] or lines[-1:]
+    ] or lineages[-1:]
 
 
-def likely_production(lines: Sequence[Line]) -> Line | None:
-    """The oldest line, if it also has the latest commit: it then outlived the clusters restored from it."""
-    oldest, *others = sorted(lines, key=lambda line: line.restored_at or _NEVER)
+def likely_production(lineages: Sequence[Lineage]) -> Lineage | None:
+    """The oldest lineage, if it also has the latest commit: it then outlived the clusters restored from it."""
+    oldest, *others = sorted(lineages, key=lambda lineage: lineage.restored_at or _NEVER)
     is_last = oldest.commit and all((other.commit or other.last_write or _NEVER) < oldest.commit for other in others)
     return oldest if is_last else None
 
@@ -482,10 +486,8 @@ def _segments(files: Sequence[tuple[str, int, datetime]], size: int) -> dict[tup
         if length and (match := _SEGMENT.fullmatch(path)):
             key = int(match[2], 16), int(match[3], 16) * (2**32 // size) + int(match[4], 16)
             new, old = Segment(not match[5], written, match[1] != "wal"), found.get(key)
-            if old is None or (not new.abandoned, new.complete) >= (
-                not old.abandoned,
-                old.complete,
-            ):  # as the script prefers them
+            # The script prefers them in the same order.
+            if old is None or (not new.abandoned, new.complete) >= (not old.abandoned, old.complete):
                 found[key] = new
     return found
 

@@ -9,7 +9,7 @@ from typing import Self
 from haop.backup import repository
 from haop.backup.choice import Scan
 from haop.backup.config import Archive, Offsite, archives
-from haop.backup.repository import Line, Repository
+from haop.backup.repository import Lineage, Repository
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.health import SILENT_HOST
@@ -78,10 +78,12 @@ class BackupService:
         """The same service, for a history that an upgrade has set aside."""
         return replace(self, subrepository=("in", f"former/{name}"))
 
-    def former_lines(self, found: Repository) -> Sequence[Line]:
+    def former_lineages(self, found: Repository) -> Sequence[Lineage]:
         """The former histories of that repository, in the order in which they ended."""
-        lines = [Line(name=name, repository=self.former(name).read(nowait=True)) for name in found.former]
-        return sorted(lines, key=lambda line: line.repository.ended.timestamp() if line.repository.ended else 0)
+        lineages = [Lineage(name=name, repository=self.former(name).read(nowait=True)) for name in found.former]
+        return sorted(
+            lineages, key=lambda lineage: lineage.repository.ended.timestamp() if lineage.repository.ended else 0
+        )
 
     def run(self, *arguments: str) -> str:
         """Run the script, and return its output.
@@ -186,21 +188,21 @@ class OffsiteStore:
             raise Refused("this cluster has no offsite store", hint="see [offsite] in haop.toml")
         return cls(cluster, cluster.services()[Offsite.name])
 
-    def lines(self) -> Sequence[Line]:
+    def lineages(self) -> Sequence[Lineage]:
         """The store's contents, including files deleted from a versioned bucket.
 
         Raises:
             HaopError: the store cannot be read.
         """
-        return repository.parse_lines(self._run("list").splitlines())
+        return repository.parse_lineages(self._run("list").splitlines())
 
-    def fetch(self, line: Line, segment: str, backups: Sequence[str] = ()) -> None:
-        """Fetch backups, and the WAL from `segment` on. The repository's files of another line are deleted."""
-        self._run("fetch", line.name, segment, *backups)
+    def fetch(self, lineage: Lineage, segment: str, backups: Sequence[str] = ()) -> None:
+        """Fetch backups, and the WAL from `segment` on. The repository's files of another lineage are deleted."""
+        self._run("fetch", lineage.name, segment, *backups)
 
-    def fetch_rest(self, line: Line, segment: str) -> None:
+    def fetch_rest(self, lineage: Lineage, segment: str) -> None:
         """Copy the other backups, and the WAL before that segment."""
-        self._run("fetch_rest", line.name, segment)
+        self._run("fetch_rest", lineage.name, segment)
 
     def discard(self) -> None:
         """Empty a repository that was being fetched."""

@@ -1,10 +1,6 @@
 # --- Former histories. An upgrade to another major version makes a cluster with another system identifier. The backups and
 # the WAL of the one that has stopped are then a complete repository in former/, named after its identifier.
 
-history_files='wal backups abandoned received points undone damaged drilled segment_size version ended current anew failed
-    untried tried scheduled README.txt offsite.begun offsite.line offsite.restored offsite.removed offsite.aside offsite.going
-    offsite.backups'
-
 move_history() {  # from, to: all files but system_identifier
     for name in $history_files; do
         if [ -e "$1/$name" ]; then mv -T "$1/$name" "$2/$name"; fi

@@ -94,7 +94,7 @@ verify_line() {  # before uploads; fails if another cluster has written to the l
 
 detect_other_writers() {  # other clusters that have written to the store since this cluster's line started
     rclone cat closed: --include /writer --include '/lines/*/writer' </dev/null >"$state/writers" || return 1
-    rival=$(tr -cd '0-9A-Za-z \n-' <"$state/writers" | awk -v ours=" $line $(former_lines | tr '\n' ' ') " -v born="$born" '
+    second_writer=$(tr -cd '0-9A-Za-z \n-' <"$state/writers" | awk -v ours=" $line $(former_lines | tr '\n' ' ') " -v born="$born" '
         !index(ours, " " $1 " ") && $3 > born + 0 { print $3, $1 }' | sort -n | tail -n 1)
-    if [ "$rival" ]; then write_status rival "$rival"; else rm -f "$repository/offsite.rival"; fi
+    if [ "$second_writer" ]; then write_status rival "$second_writer"; else rm -f "$repository/offsite.rival"; fi
 }

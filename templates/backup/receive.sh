@@ -4,7 +4,7 @@ receive() {
     trap 'exit 0' INT TERM
     trap stop_all EXIT
     # README.txt names the version of the backups, which need not be that of this script.
-    if [ "$(cat "$repository/version" 2>/dev/null)" = "$major" ]; then init_repository anew; else init_repository; fi
+    if [ "$(cat "$repository/version" 2>/dev/null)" = "$major" ]; then init_repository rewrite_readme; else init_repository; fi
     rm -rf "$repository/trial" "$conflict" 2>/dev/null || true
     while sleep 10 && script_is_running; do sh "$0" tend || true; done &
     while sleep 30 && script_is_running; do sh "$0" try due 2>/dev/null || true; done &

@@ -12,7 +12,7 @@ import pytest
 
 from haop.backup import folder as repository_folder
 from haop.backup import former
-from haop.backup.repository import Line, Repository, active_lines, parse
+from haop.backup.repository import Lineage, Repository, active_lineages, parse
 from haop.errors import Refused
 from tests import support
 from tests.backup.support import with_repository
@@ -140,7 +140,7 @@ def test_a_former_history_is_pruned_only_when_nothing_needs_it(script):
 def line(name, born, last_write, ended=None):
     start = datetime(2026, 1, 1, tzinfo=UTC)
     born, last_write, ended = (hour and start + timedelta(hours=hour) for hour in (born, last_write, ended))
-    return Line(name=name, repository=Repository(ended=ended), restored_at=born, last_write=last_write)
+    return Lineage(name=name, repository=Repository(ended=ended), restored_at=born, last_write=last_write)
 
 
 @pytest.mark.parametrize(
@@ -152,11 +152,11 @@ def line(name, born, last_write, ended=None):
     ],
 )
 def test_a_former_history_is_not_production(found, active):
-    assert [each.name for each in active_lines(found)] == [active]
+    assert [each.name for each in active_lineages(found)] == [active]
 
 
 def test_only_a_known_other_version_is_refused():
-    former.require_version(Line(name="original", repository=Repository()), 18)
+    former.require_version(Lineage(name="original", repository=Repository()), 18)
     with pytest.raises(Refused, match="backups of PostgreSQL 15") as refusal:
-        former.require_version(Line(name="original", repository=Repository(postgres=15)), 18)
+        former.require_version(Lineage(name="original", repository=Repository(postgres=15)), 18)
     assert "set postgres = 15 in haop.toml" in refusal.value.hint

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from haop.backup.choice import Scan, Target, choose, route, wal_run
 from haop.backup.feature import assess
-from haop.backup.repository import Line, Repository, active_lines, likely_production, parse, parse_health
+from haop.backup.repository import Lineage, Repository, active_lineages, likely_production, parse, parse_health
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.finding import Severity
@@ -194,7 +194,7 @@ def test_a_backup_whose_own_wal_is_incomplete_is_useless():
 
 def line(name, restored_at, alive, commit=None):
     restored_at, alive, commit = (hour and NOW + timedelta(hours=hour) for hour in (restored_at, alive, commit))
-    return Line(name=name, repository=Repository(), restored_at=restored_at, last_write=alive, commit=commit)
+    return Lineage(name=name, repository=Repository(), restored_at=restored_at, last_write=alive, commit=commit)
 
 
 @pytest.mark.parametrize(
@@ -211,8 +211,8 @@ def line(name, restored_at, alive, commit=None):
     ],
 )
 def test_concurrent_lines_are_ambiguous_unless_the_older_has_the_last_commit(found, alive, chosen):
-    assert [each.name for each in active_lines(found)] == alive
-    assert getattr(likely_production(active_lines(found)), "name", None) == chosen
+    assert [each.name for each in active_lineages(found)] == alive
+    assert getattr(likely_production(active_lineages(found)), "name", None) == chosen
 
 
 @pytest.mark.parametrize(("hours", "scheduled", "codes"), [(25, True, []), (27, True, ["backup-old"]), (27, False, [])])

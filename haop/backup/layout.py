@@ -1,0 +1,57 @@
+"""The entries at the top of a backup repository, for haop and for `backup.sh`. The names are stored: never change one.
+
+README.txt in the repository (templates/backup/readme.sh) describes what a restore without haop needs.
+"""
+
+from enum import Flag, auto
+
+
+class _Entry(Flag):
+    HISTORY = auto()  # it belongs to one system identifier: an upgrade moves it to former/ (former.sh)
+    EARLY = auto()  # it may exist before system_identifier does, after an interrupted start or fetch
+
+
+IDENTIFIER = "system_identifier"  # of the cluster; it makes the folder a repository
+FETCHING = "fetching"  # the folder is being filled from the offsite store (offsite_fetch.sh)
+SWITCHING = "switching"  # an upgrade is moving a history (former.sh)
+
+_ENTRIES = {
+    "wal": _Entry.HISTORY | _Entry.EARLY,  # segments and timeline history files
+    "backups": _Entry.HISTORY | _Entry.EARLY,  # base backups, each with its ID.info
+    "abandoned": _Entry.HISTORY | _Entry.EARLY,  # WAL that is not in the current history
+    "received": _Entry.HISTORY,  # copies of partial segments, to compare with the complete ones
+    "points": _Entry.HISTORY | _Entry.EARLY,  # restore points
+    "undone": _Entry.HISTORY | _Entry.EARLY,  # periods that a restore has taken back
+    "damaged": _Entry.HISTORY,  # the names of damaged segments
+    "drilled": _Entry.HISTORY | _Entry.EARLY,  # the last backup that a drill has restored
+    "segment_size": _Entry.HISTORY | _Entry.EARLY,
+    "version": _Entry.HISTORY | _Entry.EARLY,  # PostgreSQL's major version
+    "ended": _Entry.HISTORY | _Entry.EARLY,  # when an upgrade has set this history aside
+    "current": _Entry.HISTORY,  # up to when the WAL is archived
+    "anew": _Entry.HISTORY,  # the repository was initialised although the cluster had an archive before
+    "failed": _Entry.HISTORY,  # why the last scheduled backup has failed
+    "untried": _Entry.HISTORY,  # why the last restore test has failed
+    "tried": _Entry.HISTORY,  # the backup of the last restore test that has passed
+    "scheduled": _Entry.HISTORY,  # its time is that of the last scheduled backup
+    "README.txt": _Entry.HISTORY | _Entry.EARLY,
+    "offsite.begun": _Entry.HISTORY,  # there is an offsite copy, so backup.sh records what it moves and removes
+    "offsite.line": _Entry.HISTORY,  # this cluster's lineage in the store (offsite_line.sh)
+    "offsite.restored": _Entry.HISTORY,  # a restored cluster has taken over, and needs a new lineage
+    "offsite.removed": _Entry.HISTORY,  # pruned files, to remove from the store
+    "offsite.aside": _Entry.HISTORY,  # files that were set aside here, and not yet in the store
+    "offsite.going": _Entry.HISTORY,  # those of them that offsite.sh is working on
+    "offsite.backups": _Entry.HISTORY,  # the newest backup in the store
+    "relatives": _Entry.EARLY,  # the system identifiers that upgrades have made of each other
+    "former": _Entry.EARLY,  # former histories, each a repository
+    "lost+found": _Entry.EARLY,  # of a new disk
+    FETCHING: _Entry.EARLY,
+}
+# Temporary files, and all of offsite.sh, such as offsite.rival: the last write of a second cluster to the store.
+_EARLY_PREFIXES = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")
+
+HISTORY_FILES = tuple(name for name, entry in _ENTRIES.items() if _Entry.HISTORY in entry)
+
+
+def may_precede_identifier(name: str) -> bool:
+    """Whether a folder with this entry can still become a new repository."""
+    return _Entry.EARLY in _ENTRIES.get(name, _Entry(0)) or name.startswith(_EARLY_PREFIXES)
