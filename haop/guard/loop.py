@@ -42,7 +42,7 @@ from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.project import CONFIG, applied, guard_hold, intent, records_of
+from haop.project import CONFIG, applied, guard_exit, guard_hold, intent, records_of
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.unreplicated import statistics
@@ -93,6 +93,8 @@ class Guard:
 
     def run(self, until: threading.Event) -> None:
         """Run until the event is set, another guard has taken over, or the project is gone."""
+        if self._is_service:
+            guard_exit.note_start(self._cluster.project)
         self._actions.prepare()
         self._actions.report_late_start()
         self._position = WalPosition.parse(process.last_status(self._cluster.project).get("written"))
@@ -124,6 +126,8 @@ class Guard:
                 self._actions.report_problem("watch", error)
                 until.wait(TICK_SECONDS)
         until.set()
+        if self._is_service:
+            guard_exit.announce(self._cluster.project)
 
     def _sample_trends(self, until: threading.Event) -> None:
         """Runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover."""

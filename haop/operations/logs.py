@@ -12,7 +12,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import nearest
 from haop.model.service import LogLine
 from haop.postgres.log import LEVELS
-from haop.project import Event, Project, audit
+from haop.project import Event, Project, audit, guard_exit
 from haop.system.clock import SYSTEM_CLOCK
 
 
@@ -134,9 +134,11 @@ def _exit_events(project: Project) -> list[Event]:
         exits = runtime.unexpected_exits()
     except HaopError:  # without Docker or .env, the audit trail is still readable
         return []
+    guards = {name for name, sidecar in project.spec.sidecars.items() if sidecar.is_guard}
     return [
         Event(at=e.at, actor="docker", action="container", node=e.service, outcome="exited", detail=e.how)
         for e in exits
+        if not (e.service in guards and guard_exit.was_planned(project, e.at))
     ]
 
 

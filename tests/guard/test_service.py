@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import time
 from dataclasses import replace
@@ -10,7 +11,7 @@ import psutil
 import pytest
 
 from haop.guard import config, process
-from haop.operations import status
+from haop.operations import logs, status
 from haop.operations.up import up
 from haop.project import guard_hold
 from haop.project.placement import HOMES
@@ -132,6 +133,28 @@ def test_docker_replaces_a_guard_that_is(served, number):
         pause=0.2,
         waiting_for="another guard",
     )
+
+
+def test_only_an_unplanned_exit_of_the_guard_is_an_event(served):
+    project = served.project
+
+    def exits_after(action):
+        await_watching(served)
+        before = process.running_guard(project).pid
+        action(before)
+        wait_until(
+            lambda: (now := process.running_guard(project)) and now.pid != before, deadline=60, waiting_for="a guard"
+        )
+        return [event.node for event in logs.events(project) if event.outcome == "exited"]
+
+    def apply_a_change(_):
+        folder = project.applied.parent
+        shutil.copytree(project.applied, folder / ".another-version")
+        (folder / ".another-link").symlink_to(".another-version")
+        (folder / ".another-link").replace(project.applied)
+
+    assert "guard" not in exits_after(apply_a_change)
+    assert "guard" in exits_after(lambda pid: os.kill(pid, signal.SIGKILL))
 
 
 def test_all_guard_commands_work_for_the_service(served, haop):

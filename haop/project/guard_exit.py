@@ -1,0 +1,49 @@
+"""The last planned exit of the guard's container. Docker counts it as a restart, like a crash, and keeps no exit code.
+
+The guard exits when another configuration is applied, so that Docker starts it with that one.
+"""
+
+import time
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+
+from haop.project import Project
+from haop.system import state_file
+
+_EXIT_SECONDS = 30.0  # from the guard's last step to the end of its container
+_ROUNDING_SECONDS = 0.001  # of Docker's times
+
+
+def announce(project: Project) -> None:
+    """The guard is about to exit on purpose."""
+    now = time.time()
+    _write(project, now - _ROUNDING_SECONDS, now + _EXIT_SECONDS)
+
+
+def note_start(project: Project) -> None:
+    """The next guard has started: no later exit is the announced one."""
+    if (period := _read(project)) and (now := time.time()) < period[1]:
+        _write(project, period[0], now)
+
+
+def was_planned(project: Project, at: datetime) -> bool:
+    """Whether the container's exit at that time is the announced one."""
+    period = _read(project)
+    return period is not None and period[0] <= at.timestamp() <= period[1]
+
+
+def _read(project: Project) -> tuple[float, float] | None:
+    with suppress(OSError, ValueError):
+        begin, end = map(float, _file(project).read_text(encoding="utf-8").split())
+        return begin, end
+    return None
+
+
+def _write(project: Project, begin: float, end: float) -> None:
+    with suppress(OSError):  # a full disk must not stop the guard
+        state_file.replace(_file(project), f"{begin} {end}\n", durable=False)
+
+
+def _file(project: Project) -> Path:
+    return project.records / "guard" / "planned-exit"
