@@ -5,6 +5,7 @@
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 from haop.cluster import Cluster, access, adopted_volume
@@ -65,11 +66,12 @@ class AdoptionFeature(Feature):
         passwords.set_new(cluster)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
-        if not cluster.project.spec.guests:
+        spec = cluster.project.spec
+        if not (spec.guests or spec.adopted):
             return ()
         from haop.adoption import findings
 
-        return findings.findings(cluster, status)
+        return chain(findings.of_endpoint_keys(cluster), findings.findings(cluster, status) if spec.guests else ())
 
     def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
         """The application may have a new password of its own; a service without haop's lines has a finding."""

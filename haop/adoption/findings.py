@@ -11,7 +11,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import override, placeholder, renamed
+from haop.adoption import hand_over, override, placeholder, renamed
 from haop.adoption.container import connect_client
 from haop.adoption.record import Override, Record
 from haop.cluster import Cluster
@@ -59,6 +59,50 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             code="data-kept", message=f"docker compose down --volumes has deleted no data of the database; {advice}"
         )
     yield from _other_image(cluster, state, state.override)
+
+
+def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
+    """`service` and `port` only describe an adopted service: its Compose file decides, and `haop up` cannot."""
+    project = cluster.project
+    if not ((lines := hand_over.lines_of(project)) and (named := override.named_folder(lines))):
+        return
+    if named.resolve() != project.root:  # the service leads to another cluster
+        return
+    endpoint = project.spec.endpoint
+    if not endpoint or endpoint.service != lines.service:
+        said = f"the service {endpoint.service}" if endpoint and endpoint.service else "no service"
+        yield Finding(
+            code="endpoint-differs",
+            severity=Severity.WARNING,
+            message=f"[endpoint] in haop.toml names {said}, but the application connects to {lines.service}",
+            hint=f'set service = "{lines.service}" under [endpoint] in haop.toml; then: haop up',
+        )
+    elif container := cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name):
+        yield from of_port(endpoint.port, lines, container["HostConfig"]["PortBindings"] or {})
+
+
+def of_port(port: int, lines: Override, bindings: Mapping[str, Any]) -> Iterator[Finding]:
+    """Compare `endpoint.port` with Docker's port bindings of the service. Pure."""
+    published = [each["HostPort"] for each in bindings.get(f"{lines.port}/tcp") or ()]
+    if not all(each.isdecimal() and int(each) for each in published):  # Docker chooses one
+        return
+    if str(port) in published or not (port or published):
+        return
+    actual = published[0] if published else "0"
+    message = (
+        f"[endpoint] in haop.toml has port = {port}, but {lines.service} publishes "
+        f"{f'port {actual}' if published else 'no port'}: your Compose file decides that"
+    )
+    if not port:  # haop names no wrong address; a hint would change the exit code of `haop status --strict`
+        yield Finding(code="endpoint-differs", severity=Severity.INFO, message=message)
+        return
+    yield Finding(
+        code="endpoint-differs",
+        severity=Severity.WARNING,
+        message=message,
+        hint=f"set port = {actual} in haop.toml, then: haop up; or in your Compose file give {lines.service} "
+        f'ports: ["127.0.0.1:{port}:{lines.port}"], then: docker compose up --detach {lines.service}',
+    )
 
 
 def has_outdated_clients(cluster: Cluster) -> bool:

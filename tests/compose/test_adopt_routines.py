@@ -300,6 +300,26 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
         assert "Dumped by pg_dump version 17" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "shop")
 
 
+def test_endpoint_keys_that_the_compose_file_decides_are_reported(haop, folder):
+    with Stack(folder, 17, *SHOP).running() as stack:
+        assert (done := stack.adopt(haop)).code == 0, done
+        assert "endpoint-differs" not in findings(haop)
+        file, port = stack.project / "haop.toml", support.free_ports(1)
+        adopted = file.read_text()
+
+        file.write_text(adopted.replace('service = "db"', 'service = "other"'))
+        assert (done := haop("up", "--yes")).code == 3, done
+        assert 'service = "db"' in findings(haop)["endpoint-differs"]["hint"]
+
+        file.write_text(re.sub(r"(?m)^port = 0\b", f"port = {port}", adopted))
+        assert (done := haop("up", "--yes")).code == 3, done
+        assert f'"127.0.0.1:{port}:5432"' in findings(haop)["endpoint-differs"]["hint"]
+        stack.edit("    restart: always", f'    ports: ["127.0.0.1:{port}:5432"]\n    restart: always')
+        stack.compose("up", "--detach", "--wait", "db")
+        succeed(haop, "up", "--yes")
+        assert "endpoint-differs" not in findings(haop)
+
+
 def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder):
     (managed := folder / "managed").mkdir()
     with Stack(managed, 17, *SHOP).running() as stack:

@@ -10,8 +10,18 @@ import pytest
 from dotenv import dotenv_values
 
 from haop.adoption import plan
+from haop.adoption.findings import of_port
 from haop.adoption.problems import application_database, in_place, of_container, of_server, of_service
-from haop.adoption.record import AdoptedVolume, Mount, OldContainer, OldDatabase, OldRole, OldServer
+from haop.adoption.record import (
+    AdoptedVolume,
+    ComposeProject,
+    Mount,
+    OldContainer,
+    OldDatabase,
+    OldRole,
+    OldServer,
+    Override,
+)
 from haop.adoption.rules import Choices, carried_settings, decide, with_env_values
 from haop.adoption.service_keys import KEYS, Fate
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
@@ -358,3 +368,22 @@ def test_adopted_cluster_gets_only_the_defaults_for_replication_and_for_the_log(
     as_in_postgres = {"checkpoint_completion_target", "checkpoint_timeout", "log_checkpoints", "synchronous_commit"}
     own = {*OWN_PARAMETERS, "password_encryption"}
     assert {name for name in of_haop if not re.fullmatch(replication, name)} - own == as_in_postgres
+
+
+@pytest.mark.parametrize(
+    ("port", "published", "severities"),
+    [
+        (0, [], []),
+        (5433, ["5432", "5433"], []),
+        (0, [""], []),
+        (5433, ["5430-5440"], []),
+        (0, ["5432"], ["INFO"]),
+        (5433, ["5432"], ["WARNING"]),
+        (5433, [], ["WARNING"]),
+    ],
+)
+def test_endpoint_port_is_compared_with_the_published_one(port, published, severities):
+    project = ComposeProject(name="shop", folder="/shop", files=())
+    lines = Override(project=project, service="db", file="compose.yaml", copy=None, text="")
+    bindings = {"5432/tcp": [{"HostPort": each} for each in published], "80/tcp": [{"HostPort": "5433"}]}
+    assert [each.severity.name for each in of_port(port, lines, bindings)] == severities
