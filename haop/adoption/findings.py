@@ -62,7 +62,10 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
-    """`service` and `port` only describe an adopted service: its Compose file decides, and `haop up` cannot."""
+    """`service` and `port` only describe an adopted service: its Compose file decides, and `haop up` cannot.
+
+    The application works nevertheless, so no exit code changes.
+    """
     project = cluster.project
     if not ((lines := hand_over.lines_of(project)) and (named := override.named_folder(lines))):
         return
@@ -71,12 +74,8 @@ def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
     endpoint = project.spec.endpoint
     if not endpoint or endpoint.service != lines.service:
         said = f"the service {endpoint.service}" if endpoint and endpoint.service else "no service"
-        yield Finding(
-            code="endpoint-differs",
-            severity=Severity.WARNING,
-            message=f"[endpoint] in haop.toml names {said}, but the application connects to {lines.service}",
-            hint=f'set service = "{lines.service}" under [endpoint] in haop.toml; then: haop up',
-        )
+        problem = f"[endpoint] in haop.toml names {said}, but the application connects to {lines.service}"
+        yield _note(code="endpoint-differs", message=f'{problem}; write service = "{lines.service}" there')
     elif container := cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name):
         yield from of_port(endpoint.port, lines, container["HostConfig"]["PortBindings"] or {})
 
@@ -93,16 +92,7 @@ def of_port(port: int, lines: Override, bindings: Mapping[str, Any]) -> Iterator
         f"[endpoint] in haop.toml has port = {port}, but {lines.service} publishes "
         f"{f'port {actual}' if published else 'no port'}: your Compose file decides that"
     )
-    if not port:  # haop names no wrong address; a hint would change the exit code of `haop status --strict`
-        yield Finding(code="endpoint-differs", severity=Severity.INFO, message=message)
-        return
-    yield Finding(
-        code="endpoint-differs",
-        severity=Severity.WARNING,
-        message=message,
-        hint=f"set port = {actual} in haop.toml, then: haop up; or in your Compose file give {lines.service} "
-        f'ports: ["127.0.0.1:{port}:{lines.port}"], then: docker compose up --detach {lines.service}',
-    )
+    yield _note(code="endpoint-differs", message=f"{message}; publish the port there, or write port = {actual}")
 
 
 def has_outdated_clients(cluster: Cluster) -> bool:

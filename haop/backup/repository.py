@@ -423,9 +423,6 @@ class Lineage:
         )
 
 
-Line = Lineage  # the name that haop.cli imports
-
-
 def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
     """Parse the output of `offsite.sh list`: the lineages that have backups or WAL, the oldest first."""
     sections: list[tuple[list[str], list[str]]] = []

@@ -19,7 +19,7 @@ from haop.errors import HaopError, Refused
 from haop.guard import own_container, process
 from haop.guard.loop import Guard
 from haop.model.config import limits
-from haop.project import applied, placement
+from haop.project import applied, guard_exit, placement
 from haop.system import priority, privileges
 
 _LOG = logging.getLogger("haop.guard")
@@ -43,6 +43,7 @@ def watch(found: project.Project) -> None:
         own_container.beat(process.STALLED_SECONDS)
     with priority.raised() as (granted, lateness), _until_signal() as stop:
         if is_service and not _await_turn(found, stop):
+            guard_exit.announce(found)
             return
         with process.hold_lock(found, granted) as lock:
             gc.freeze()  # so that a garbage collection during a failover does not scan all modules

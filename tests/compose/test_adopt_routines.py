@@ -308,12 +308,12 @@ def test_endpoint_keys_that_the_compose_file_decides_are_reported(haop, folder):
         adopted = file.read_text()
 
         file.write_text(adopted.replace('service = "db"', 'service = "other"'))
-        assert (done := haop("up", "--yes")).code == 3, done
-        assert 'service = "db"' in findings(haop)["endpoint-differs"]["hint"]
+        succeed(haop, "up", "--yes")
+        assert 'service = "db"' in findings(haop)["endpoint-differs"]["message"]
 
         file.write_text(re.sub(r"(?m)^port = 0\b", f"port = {port}", adopted))
-        assert (done := haop("up", "--yes")).code == 3, done
-        assert f'"127.0.0.1:{port}:5432"' in findings(haop)["endpoint-differs"]["hint"]
+        succeed(haop, "up", "--yes")
+        assert f"port = {port}, but db publishes no port" in findings(haop)["endpoint-differs"]["message"]
         stack.edit("    restart: always", f'    ports: ["127.0.0.1:{port}:5432"]\n    restart: always')
         stack.compose("up", "--detach", "--wait", "db")
         succeed(haop, "up", "--yes")

@@ -138,7 +138,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         assert rows(project) == [*range(1, 21)]
 
 
-@pytest.mark.differs("compose", cases="db2ddb4")  # containers and volumes of the oldest release
+@pytest.mark.differs("compose")  # each release has left other containers and volumes
 @pytest.mark.parametrize("commit", RELEASES)
 @pytest.mark.core
 def test_a_running_cluster_is_operated_and_restored(commit, runtime):

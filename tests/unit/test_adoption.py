@@ -378,8 +378,8 @@ def test_adopted_cluster_gets_only_the_defaults_for_replication_and_for_the_log(
         (0, [""], []),
         (5433, ["5430-5440"], []),
         (0, ["5432"], ["INFO"]),
-        (5433, ["5432"], ["WARNING"]),
-        (5433, [], ["WARNING"]),
+        (5433, ["5432"], ["INFO"]),
+        (5433, [], ["INFO"]),
     ],
 )
 def test_endpoint_port_is_compared_with_the_published_one(port, published, severities):

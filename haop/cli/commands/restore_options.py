@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from haop.backup.choice import Target
     from haop.backup.from_backup import Request
-    from haop.backup.repository import Line
+    from haop.backup.repository import Lineage
 
 _TIME_HELP = 'As "2026-01-31 12:00", "yesterday 14:00" or "10 minutes ago"; default zone: this machine\'s.'
 _NAME_HELP = "Name of a restore point (the newest with that name) or of a backup."
@@ -71,7 +71,7 @@ def _confirm(warning: str, *, yes: bool) -> bool:
     return terminal.allows("Restore until that commit?")
 
 
-def _ask_line(lines: "Sequence[Line]", *, yes: bool) -> "Line":
+def _ask_line(lines: "Sequence[Lineage]", *, yes: bool) -> "Lineage":
     """Ask which cluster's line of backups to restore. --yes chooses only one that began first and ended last."""
     from haop.backup.repository import likely_production
 

@@ -5,11 +5,11 @@ from collections.abc import Iterator, Sequence
 from rich.table import Table
 
 from haop.backup.former import copy_command
-from haop.backup.repository import Backup, Line, Repository, local_time
+from haop.backup.repository import Backup, Lineage, Repository, local_time
 from haop.cli.output import Part, Result, styled
 
 
-def backups(repository: Repository, former: Sequence[Line]) -> Result:
+def backups(repository: Repository, former: Sequence[Lineage]) -> Result:
     text = [*_table(repository), *_remarks(repository)]
     for line in former:
         text += ["", *_line(line, offsite=False)]
@@ -17,7 +17,7 @@ def backups(repository: Repository, former: Sequence[Line]) -> Result:
     return Result(text, {"schema": "haop.backups/1", **_document(repository), "former": earlier})
 
 
-def offsite(lines: Sequence[Line]) -> Result:
+def offsite(lines: Sequence[Lineage]) -> Result:
     text = [part for line in lines for part in _line(line, offsite=True)]
     documents = [
         {"line": each.name, "born": each.restored_at and each.restored_at.isoformat(), **_document(each.repository)}
@@ -27,7 +27,7 @@ def offsite(lines: Sequence[Line]) -> Result:
     return Result(text or [empty], {"schema": "haop.offsite/1", "lines": documents})
 
 
-def _line(line: Line, *, offsite: bool) -> Iterator[Part]:
+def _line(line: Lineage, *, offsite: bool) -> Iterator[Part]:
     yield styled(f"line {line}", "bold")
     yield from _table(line.repository)
     if not line.repository.backups:
