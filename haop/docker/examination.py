@@ -67,6 +67,7 @@ def parse_data_directory(service: str, output: str) -> DiskFacts:
         disk, size, free, mode, owner = fields[0], int(fields[1]), int(fields[3]), int(fields[-2], 8), fields[-1]
     except (IndexError, ValueError):
         raise HaopError(f"cannot read the data directory of {service}: {' '.join(fields)}") from None
+    mode &= 0o777  # PostgreSQL accepts the setgid bit, which a directory inherits
     return DiskFacts(
         filesystem=disk, free_bytes=free * 1024, size_bytes=size * 1024, mode=mode, owned=owner == "postgres"
     )

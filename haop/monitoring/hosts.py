@@ -198,6 +198,7 @@ class _HostsSampler(Sampler):
         super().__init__(cluster)
         self._runtime = runtime
         self._silent: list[HostSpec] = []
+        self._commands: list[str] = []  # that operators are running
 
     def snapshot(self) -> Snapshot:
         """The loss of a host without a node changes no role, and must not wait for the next refresh."""
@@ -209,6 +210,10 @@ class _HostsSampler(Sampler):
         found = super().assessment()
         return replace(found, findings=(*found.findings, *self._runtime.findings(found.status)))
 
+    def is_upgrading(self, found: Assessment) -> bool:
+        """The record of an upgrade is on the operator's machine."""
+        return "upgrade" in self._commands
+
     def events_after(self, known: str | None) -> Sequence[Event]:
         """Those of all operators and of Patroni."""
         project = self._cluster.project
@@ -219,8 +224,8 @@ class _HostsSampler(Sampler):
         except ConnectionFailed:  # a finding says so
             return ()
         # Until a switchover has recorded its event, its promotion looks like a failover.
-        commands = (json.loads(holder)["command"].partition(" ")[0] for holder in holders)
-        is_promoting = any(command in audit.PROMOTING_COMMANDS for command in commands)
+        self._commands = [json.loads(holder)["command"].partition(" ")[0] for holder in holders]
+        is_promoting = any(command in audit.PROMOTING_COMMANDS for command in self._commands)
         own = [event for event in events if event.actor != "patroni"]
         of_patroni = [_explained(project.spec, event) for event in events if event.actor == "patroni"]
         return sorted(own if is_promoting else own + of_patroni, key=lambda event: event.at)

@@ -24,6 +24,7 @@ from haop.model.health import assess, commits_wait, health
 from haop.model.server import Server
 from haop.model.service import DiskFacts, Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
+from haop.model.text import one_line
 from haop.monitoring import messages, tracker
 from haop.monitoring.observation import Observation
 from haop.operations import status
@@ -44,6 +45,7 @@ _SOONEST_SECONDS = 2.0
 _FAILOVERS = {"failover", "guard failover"}  # actions of the audit trail
 # The persistent connections of the sampler hide these.
 _REFUSALS = {"connections-full", "refuses-haop"}
+_COLLATION = "collation-changed"
 
 Topology: TypeAlias = frozenset[tuple[str, str]]  # the nodes that answer, with their roles
 
@@ -139,7 +141,9 @@ class Snapshot:
     def is_complete(self) -> bool:
         """Whether every check has run against the present primary."""
         slow = self._current_slow
-        has_gap = not slow or any(finding.code == NOT_EXAMINED for finding in slow.assessment.findings)
+        has_gap = not slow or any(
+            finding.code == NOT_EXAMINED for finding in (*slow.assessment.findings, *slow.hazards)
+        )
         return (self.status.primary is not None or self.spec.follows) and not has_gap
 
     @property
@@ -260,7 +264,7 @@ class Sampler:
     def _refresh_is_due(self, topology: Topology) -> bool:
         if not self._slow or self._is_outdated or self._slow.topology != topology:
             seconds = _SOONEST_SECONDS
-        elif any(finding.severity is not Severity.INFO for finding in self._slow.assessment.findings):
+        elif self._slow.hazards or any(each.severity is not Severity.INFO for each in self._slow.assessment.findings):
             seconds = scaled(_TROUBLED_SECONDS)
         else:
             seconds = scaled(_REFRESH_SECONDS)
@@ -306,7 +310,7 @@ class Sampler:
             expiries = certificate_expiry.examine(self._cluster)
             self._slow = SlowMetrics(
                 assessment=found,
-                hazards=self._hazards(found.status, disks),
+                hazards=self._hazards(found, disks),
                 topology=_topology(found.status) if topology is None else topology,
                 backups=backups,
                 pools=pooler.pools(self._cluster),
@@ -316,19 +320,29 @@ class Sampler:
             )
             self._refreshed_at, self._awaited_since = time.monotonic(), None
 
-    def _hazards(self, observed: ClusterStatus, disks: Mapping[str, DiskFacts]) -> tuple[Finding, ...]:
-        """A server that cannot be examined keeps its last findings, which would otherwise count as solved."""
-        spec, login = self._cluster.project.spec, self._cluster.accounts.admin
-        servers = {}
+    def is_upgrading(self, found: Assessment) -> bool:
+        return any(finding.code == "upgrade-running" for finding in found.findings)
+
+    def _hazards(self, found: Assessment, disks: Mapping[str, DiskFacts]) -> tuple[Finding, ...]:
+        """What cannot be examined is a finding or keeps its last ones, because a missing finding counts as solved."""
+        spec, login, observed = self._cluster.project.spec, self._cluster.accounts.admin, found.status
+        servers, gaps = {}, []
         for node in observed.reachable:
-            with suppress(HaopError, psycopg.Error):
+            try:
                 servers[node.name] = examine.server(node.endpoint, login, spec.database)
-        found = (
+            except (HaopError, psycopg.Error) as error:
+                gaps.append(not_examined(f"the settings of {node.name}", one_line(str(error))))
+        new = (
             *hazards.of_servers(spec, servers, observed.primary.name if observed.primary else None),
-            *(each for name in servers.keys() & disks for each in hazards.of_data_directory(name, disks[name])),
-            *(each for each in (self._slow.hazards if self._slow else ()) if each.node not in servers),
+            *(each for name in servers if name in disks for each in hazards.of_data_directory(name, disks[name])),
         )
-        return tuple(each for each in found if each.severity is Severity.ERROR)
+        # An upgrade rebuilds the indexes itself, after it has restarted the nodes on the new library.
+        is_upgrading = self.is_upgrading(found)
+        unknown = {name for name, server in servers.items() if is_upgrading or server.closed}
+        before = self._slow.hazards if self._slow else ()
+        kept = (each for each in before if each.code == _COLLATION and each.node in unknown)
+        errors = (it for it in new if it.severity is Severity.ERROR and not (is_upgrading and it.code == _COLLATION))
+        return tuple(dict.fromkeys((*errors, *kept, *gaps)))
 
 
 def _drill(cluster: Cluster) -> Mapping[str, float]:

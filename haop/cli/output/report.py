@@ -6,11 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from haop import project
-from haop.cli.output import Result, console
+from haop.cli.output import Result, console, verbatim
 from haop.cli.output.doctor import document
 from haop.cli.output.status import status_document
 from haop.cluster import Cluster
 from haop.doctor.examination import examine
+from haop.model.text import escape_controls
 from haop.operations.status import observe
 from haop.project import unfinished
 from haop.report import parts
@@ -28,7 +29,7 @@ def written(path: Path, manifest: Mapping[str, Any]) -> Result:
         for part in manifest["parts"]
         if part["problem"]
     ]
-    return Result([*warnings, partial(console.print_plain, (str(path), ""))], {**manifest, "path": str(path)})
+    return Result([*warnings, verbatim(escape_controls(str(path)))], {**manifest, "path": str(path)})
 
 
 def _status(loaded: project.Project) -> dict[str, Any]:
