@@ -4,6 +4,7 @@ import json
 import os
 import shlex
 from contextlib import contextmanager, suppress
+from ipaddress import ip_network
 from unittest.mock import patch
 
 from haop.cluster import Cluster
@@ -82,7 +83,9 @@ class Pair:
 def pair_in(folder, change=lambda cluster: cluster, **options):
     """The first machine has a running cluster with the table `notes`; the second one has an empty folder."""
     require_compose()
-    gateway = json.loads(stacks.docker("network", "inspect", "bridge"))[0]["IPAM"]["Config"][0]["Gateway"]
+    bridge = json.loads(stacks.docker("network", "inspect", "bridge"))[0]["IPAM"]["Config"][0]
+    # An engine that has just created the bridge may list no gateway; it is then the subnet's first address.
+    gateway = bridge.get("Gateway") or str(ip_network(bridge["Subnet"])[1])
     (programs := folder / "bin").mkdir()
     (programs / "ssh").write_text(_SSH.format(connection=shlex.quote(f"{gateway} 0 {gateway} 22")))
     (programs / "ssh").chmod(0o755)

@@ -283,7 +283,7 @@ def test_only_up_moves_the_backup_service_to_its_new_host(site, tmp_path):
     config.write_text(before)
     site.ok("up", "--yes", "--prune")
     assert (after_restart, after_up) == ([True, False], [False, True])
-    assert (listed.code, f"backup still runs on {first.name}" in listed.err) == (2, True)
+    assert (listed.returncode, f"backup still runs on {first.name}" in listed.stderr) == (2, True)
 
 
 @pytest.mark.slow
