@@ -5,8 +5,10 @@ import pty
 import socket
 import subprocess
 import sys
+import time
 from contextlib import suppress
 
+import psutil
 import pytest
 
 from haop.project import load
@@ -75,6 +77,9 @@ def test_exit_code_of_an_interrupted_question(folder, key, code):
         os.close(theirs)
         while not (b"Folder for" in printed and printed.endswith(b": ")):
             printed += os.read(ours, 4096)
+        # Python's input() misses a signal that arrives between its prompt and its read; no person is that fast.
+        while psutil.Process(init.pid).status() != psutil.STATUS_SLEEPING:
+            time.sleep(0.01)
         os.write(ours, key)
     os.close(ours)
     assert (init.returncode, (folder / "shop" / "haop.toml").exists()) == (code, False)
