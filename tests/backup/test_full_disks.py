@@ -55,7 +55,7 @@ def test_full_repository_blocks_no_write_and_loses_no_backup(runtime: str) -> No
                 pause=0.5,
                 waiting_for="the finding",
             )
-            done = backup.prune(BackupService.of(cluster), lambda _: None)
+            done = backup.prune([BackupService.of(cluster)], lambda _: None)
             assert not done
             assert restored_rows(cluster, Target(time=before)) == {*range(1, 11)}
             with pytest.raises(Refused, match="the archive has not received the primary's WAL"):

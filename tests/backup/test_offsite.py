@@ -286,7 +286,7 @@ def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Ha
     take_backup(cluster, full=True)
     sync_offsite(cluster)
     assert store.contents(store_path(cluster)).keys() > before
-    assert backup.prune(BackupService.of(cluster), lambda _: None) == [first]
+    assert backup.prune([BackupService.of(cluster)], lambda _: None) == [first]
     sync_offsite(cluster)
     removed = before - store.contents(store_path(cluster)).keys()
     assert len(removed) >= 2  # the backup and its .info; perhaps WAL
@@ -306,7 +306,7 @@ def test_offsite_copy_works_without_delete_permission(shop: Cluster, store: Stor
     sync_offsite(cluster)
     before = store.contents(store_path(cluster)).keys()
     take_backup(cluster, full=True)
-    prune = partial(backup.prune, BackupService.of(cluster), lambda _: None)
+    prune = partial(backup.prune, [BackupService.of(cluster)], lambda _: None)
     assert wait_until(prune, deadline=30, pause=0.5, waiting_for="the first backup to be older than a second")
     store.denies_delete = True
     sync_offsite(cluster)

@@ -144,7 +144,7 @@ class History:
             self.states = [*wanted.before]
 
     def prune(self):
-        backup.prune(BackupService.of(self.cluster), lambda _: None)
+        backup.prune([BackupService.of(self.cluster)], lambda _: None)
         self.promised = len(self.moments)
 
     def rehearsal(self):

@@ -68,7 +68,7 @@ def test_a_kept_backup_keeps_only_its_own_wal(shared, haop, mark):
         support.sql(shared, node, "CHECKPOINT")
     take_backup(shared, full=True)
     (repository(shared) / "segment_size").write_text("1677")  # truncated; pruning must not trust it
-    backup.prune(service, lambda _: None)
+    backup.prune([service], lambda _: None)
     assert [name for name in later[1:] if any(repository(shared).glob(f"wal/{name}*"))] == []
 
     where = ("-C", str(shared.project.root))

@@ -316,7 +316,12 @@ TABLE = [
     Row("checkpoints", checkpoints, {"HaopCheckpointsForced": r"\d+ checkpoints on db\d came early"}),
     Row("locked out", locked_out, {"HaopFinding": "shop cannot connect to shop"}, "fail: "),
     Row("hazard", fsync_off, {"HaopFinding": r"fsync is off on db\d"}),
-    Row("standby", writes_to_standby, {"HaopWritesToStandby": "an application .*keeps writing to the standby"}),
+    Row(
+        "standby",
+        writes_to_standby,
+        {"HaopWritesToStandby": "an application .*keeps writing to the standby"},
+        "fail: an application",
+    ),
     Row(
         "pooler",
         lambda site: stopped(site, *poolers(site.cluster.project.spec.sidecars)),
