@@ -104,6 +104,9 @@ FAILOVER = Alert(
     "A standby has replaced the primary",
     expression="time() - haop_last_failover_timestamp_seconds < 600",
 )
+SOURCE_LOST = Alert(
+    "HaopSourceLost", "critical", 15, "The machine that takes the writes does not answer, or has no primary"
+)
 TEST = Alert("HaopAlertTest", "info", 0, "A test of the alerts; nothing is wrong", expression="haop_alert_test == 1")
 OTHER = Alert("HaopFinding", "warning", _MINUTE, "There is a finding: {{ $labels.code }} {{ $labels.node }}")
 ALERTS = (
@@ -114,7 +117,7 @@ ALERTS = (
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour"),
     FAILOVER,
     Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer"),
-    Alert("HaopSourceLost", "critical", 15, "The machine that takes the writes does not answer, or has no primary"),
+    SOURCE_LOST,
     Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over"),
     Alert("HaopFollowerBehind", "warning", 2 * _MINUTE, "The second machine does not have the latest commits"),
     NOT_STREAMING,

@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 from haop import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.text import elapsed, one_line, shortened
-from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, TEST, Alert, alert_of
+from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, SOURCE_LOST, TEST, Alert, alert_of
 from haop.monitoring.observation import Observation
 from haop.project import Event
 from haop.project.relation import PROMOTED_ALONE
@@ -141,18 +141,21 @@ def resolved(
     lost = "those commits: haop has not brought them back" if is_loss else _loss(seen)
     if PROMOTED_ALONE in finding.message:  # it also ends when the other machine returns, and counts them
         end, lost = "closed", _loss(seen, "nothing, if the other machine has returned; else its last commits")
+    remedy = _NOTHING
+    if alert is SOURCE_LOST and seen.primary:  # the other machine may still be off
+        end, remedy = "closed by the takeover", "run the application on this machine, if it does not run yet"
     lines = {
         "What": f"{end} after {elapsed(*span)}: {finding.message}",
         "Writes": writes.text,
         "Lost": lost,
-        "Do": writes.remedy or _NOTHING,
+        "Do": writes.remedy or remedy,
     }
     caveat = "writes are not restored; " if writes.remedy else ""
     return Message(
         id=f"{span[1].isoformat()} {RESOLVED} {finding.code} {finding.node}",
         alert=alert.name,
         status=RESOLVED,
-        kind="warning" if writes.remedy else "info" if is_loss else "success",
+        kind="warning" if writes.remedy else "success" if end == "solved" else "info",
         title=_title(cluster, f"{caveat}{end}: {finding.message}", drill=drill),
         body=_body(cluster, seen, finding.node, span[1], lines),
     )

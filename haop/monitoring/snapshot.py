@@ -109,6 +109,7 @@ class Snapshot:
     drilled_at: datetime | None
     slow: SlowMetrics | None  # None before the first refresh, or if stale
     contact: Contact | None = None  # with the other machine
+    has_yielded: bool = False  # the other machine takes the writes, so the nodes are fenced on purpose
     is_overdue: bool  # refreshes have failed or hung for minutes
 
     @property
@@ -119,7 +120,7 @@ class Snapshot:
     @property
     def _status_findings(self) -> tuple[Finding, ...]:
         """The ones that are not about replication are at most a minute old."""
-        findings = assess(self.spec, self.status)
+        findings = () if self.has_yielded else assess(self.spec, self.status)
         if self.is_overdue:
             return (*findings, not_examined("everything but the replication", "haop status fails or hangs"))
         if not (slow := self._current_slow):
@@ -214,6 +215,7 @@ class Sampler:
             is_overdue = time.monotonic() - (self._awaited_since or time.monotonic()) > _STALE_SECONDS
             project = self._cluster.project
             contact = relation.contact(project.records) if project.spec.has_link else None
+            stage = relation.stage_of(project.records) if project.spec.has_link else None
             if self._slow and _standing(contact) != _standing(self._slow.assessment.contact):
                 self._is_outdated = True
             if self._refresh_is_due(topology := _topology(observed)):
@@ -229,6 +231,7 @@ class Sampler:
                 drilled_at=self._cluster.project.last_drill_at(),
                 slow=self._slow,
                 contact=contact,
+                has_yielded=bool(stage and not stage.claims_writes and not project.spec.follows),
                 is_overdue=is_overdue,
             )
 

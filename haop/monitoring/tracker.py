@@ -188,7 +188,7 @@ def _is_observable(problem: _Problem, seen: Observation) -> bool:
     if problem.alert is GUARD_ABSENT:
         return True
     if problem.alert is NO_PRIMARY:
-        return seen.primary is not None
+        return seen.primary is not None or (seen.source is not None and seen.complete)  # a follower never has one
     if any(finding.code == "etcd-silent" and finding.severity is Severity.ERROR for finding in seen.findings):
         return False  # without a majority nothing is read from etcd: Patroni's pause, its members, the hosts' reports
     # The finding of a shared disk names no node, and names one while the others are down.

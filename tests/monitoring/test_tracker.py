@@ -272,3 +272,21 @@ def test_only_the_alerts_of_a_running_drill_are_marked():
 )
 def test_information_and_accepted_warnings_are_not_sent(harmless):
     assert Run().alerts(having(harmless), 4000) == []
+
+
+def test_no_primary_ends_when_the_cluster_follows_another_machine():
+    run = Run()
+    assert run.alerts(OUTAGE, 30) == [("HaopNoPrimary", "firing")]
+    assert run.alerts(having(primary=None, source="second", complete=False), 30) == []
+    (message,) = run.messages(having(primary=None, source="second"), 30)
+    assert (message.status, "Writes: go to second" in message.body) == ("resolved", True)
+
+
+@pytest.mark.parametrize(
+    ("after", "end"), [(HEALTHY, "closed by the takeover"), (having(primary=None, source="first"), "solved")]
+)
+def test_silent_source_is_called_solved_only_if_it_answers_again(after, end):
+    run = Run()
+    run.messages(having(finding("source-silent", message="first is silent"), primary=None, source="first"), 30)
+    (message,) = run.messages(after, 30)
+    assert (message.title, "nothing to do" in message.body) == (f"shop: {end}: first is silent", end == "solved")
