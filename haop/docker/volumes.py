@@ -73,6 +73,14 @@ def exists(client: docker.APIClient, volume: str) -> bool:
     return True
 
 
+def hint_without_volume(node: str) -> str:
+    """For a node whose adopted volume is not on this machine."""
+    return (
+        "if all nodes are lost: haop up --from-backup; on a second machine: haop follow ssh://USER@HOST/FOLDER; "
+        f"else restore the volume, or remove `volume` from {node} in haop.toml: {node} then gets a new one"
+    )
+
+
 def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
     """Refuse an adopted volume that is missing, or that a container outside the cluster uses.
 
@@ -82,8 +90,7 @@ def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
     if not exists(client, volume):
         raise Refused(
             f"the adopted volume {volume} of {node} is missing, and haop does not create it again",
-            hint="if all nodes are lost: haop up --from-backup; "
-            f"else restore it, or remove `volume` from {node} in haop.toml: {node} then gets a new volume",
+            hint=hint_without_volume(node),
         )
     others = [c["Names"][0].lstrip("/") for c in users(client, volume) if "io.haop.id" not in c["Labels"]]
     if others:

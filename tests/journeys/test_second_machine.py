@@ -33,6 +33,8 @@ def site(folder, monkeypatch):
 def follow(site):
     first, second = site.shells
     shutil.copytree(first.folder, second.folder, ignore=shutil.ignore_patterns(OLD))
+    advice = [each["hint"] for each in second.status()["findings"] if each["hint"]]
+    assert ["on a second machine: haop follow" in each for each in advice] == [True]
     return second.transcript("follow", f"ssh://root@{first.host.address}{first.folder}", "--yes").stderr
 
 

@@ -24,9 +24,11 @@ from haop.adoption.record import (
 )
 from haop.adoption.rules import Choices, carried_settings, decide, with_env_values
 from haop.adoption.service_keys import KEYS, Fate
+from haop.cli.output import adopt as results
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
+from haop.operations.init import Protection
 from haop.postgres.roles import matches, verifier
 from haop.project import rendering
 
@@ -387,3 +389,16 @@ def test_endpoint_port_is_compared_with_the_published_one(port, published, sever
     lines = Override(project=project, service="db", file="compose.yaml", copy=None, text="")
     bindings = {"5432/tcp": [{"HostPort": each} for each in published], "80/tcp": [{"HostPort": "5433"}]}
     assert [each.severity.name for each in of_port(port, lines, bindings)] == severities
+
+
+@pytest.mark.parametrize(("named_alone", "is_warned"), [("db", True), ("shop-db-1", False), (None, False)])
+def test_plan_warns_of_a_service_that_is_named_outside_its_folder(named_alone, is_warned):
+    adoption = planned(replace(OLD, project=ComposeProject(name="shop", folder="/srv/shop", files=())))
+    text = "\n".join(results.planned(adoption, named_alone).text)
+    assert ("instead run in /srv/shop: haop adopt db" in text) == is_warned
+
+
+def test_plan_shows_the_backup_folder_but_not_the_alert_address():
+    adoption = replace(planned(), protection=Protection("/mnt/dsik", alerts="slack://secret"))
+    lines = results.planned(adoption, None).text
+    assert ("backups: /mnt/dsik; alerts: on" in lines, "slack" in str(lines)) == (True, False)

@@ -120,7 +120,7 @@ def adopt(
     if isinstance(plan, Adoption):
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask)
         plan = planning.with_protection(plan, protection)
-    show(results.planned(plan), as_json)
+    show(results.planned(plan, None if directory else container), as_json)
     is_done = request.is_complete(plan)
     if not (dry_run or is_done):
         request.run(root, plan, passwords, Terminal(yes))

@@ -13,8 +13,18 @@ from haop.model.text import elapsed_seconds
 from haop.project import Project
 
 
-def planned(plan: Adoption | Record) -> Result:
-    return Result(_plan_lines(plan) if isinstance(plan, Adoption) else _resume_lines(plan))
+def planned(plan: Adoption | Record, named_alone: str | None) -> Result:
+    """`named_alone` is what the operator has asked to adopt, unless a folder was named, too."""
+    if not isinstance(plan, Adoption):
+        return Result(_resume_lines(plan))
+    lines, old = _plan_lines(plan), plan.container
+    if old.project and named_alone == old.service and not plan.override:
+        lines += [
+            f"warning: this is not the folder of {old.service}'s Compose file, so applications will need a new address",
+            f"  to keep their address, instead run in {old.project.folder}: haop adopt {old.service}",
+            "",
+        ]
+    return Result(lines)
 
 
 def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
@@ -92,6 +102,7 @@ def _plan_lines(plan: Adoption) -> list[str]:
     lines = [
         f"{old.name}: PostgreSQL {old.version}, image {old.image}, {storage}",
         f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}",
+        f"backups: {plan.protection.backup or 'none'}; alerts: {'on' if plan.protection.alerts else 'none'}",
         *([f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"] if plan.dump else []),
         "",
         "steps:",
