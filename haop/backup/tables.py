@@ -5,8 +5,8 @@ Also writes the statements with which the operator moves the restored objects ba
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from contextlib import closing, nullcontext
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 
 from haop.backup import table_import, table_manifest
@@ -119,6 +119,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
         asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
         request = table_manifest.request(link, asked, application.user if as_application else admin.user)
     with (
+        _advising_an_earlier_time(),
         audited(cluster.project, "restore table") as outcome,
         progress.step(f"recover {selection}: {recovery.route.title}") as say,
         closing(recovery.run(say, "table", selection.database, new, *request)) as pieces,
@@ -133,6 +134,18 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
         restored = _finish(endpoint, admin, dump.manifest, rows, loader.owner)
         outcome.detail = f"{selection} of {selection.database} into {new}, {sum(rows.values())} rows"
     return restored
+
+
+@contextmanager
+def _advising_an_earlier_time() -> Iterator[None]:
+    """Only the recovered copy can tell that a table, schema or database did not exist at the target."""
+    try:
+        yield
+    except HaopError as error:
+        if error.hint or "there was no " not in error.message:
+            raise
+        hint = "check the name; if it was dropped before that time, choose an earlier one: haop backup list"
+        raise HaopError(error.message, hint=hint) from error
 
 
 def quoted(name: str, keywords: Collection[str] = ()) -> str:

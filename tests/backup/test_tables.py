@@ -370,4 +370,5 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     ):
         done = haop("-C", str(shared.project.root), "restore", "--to-name", "mistakes", *arguments)
         assert (done.code, message in done.err) == (code, True), (arguments, done)
+        assert ("choose an earlier one" in done.err) == (" then; " in message), (arguments, done)
     assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
