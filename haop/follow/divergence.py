@@ -58,12 +58,6 @@ def take_report(project: Project, own: Relation) -> Divergence | None:
     return found
 
 
-def summary(found: Divergence) -> str:
-    if found.is_partial:
-        return f"an unknown number of commits{f' (at least {found.commits})' if found.commits else ''}"
-    return {0: "no commit", 1: "1 commit"}.get(found.commits, f"{found.commits} commits")
-
-
 def _diverged(cluster: Cluster, node: str, primary: Position) -> Divergence | None:
     environment = {"HAOP_NODE": node, "HAOP_TIMELINE": str(primary.timeline), "HAOP_HISTORY": primary.history}
     with jobs.started(cluster, node, "diverged.sh", "diverged", environment) as job:
@@ -76,7 +70,7 @@ def _diverged(cluster: Cluster, node: str, primary: Position) -> Divergence | No
 
 
 def _loss(found: Divergence, node: str, promoted: str, kept: str) -> losses.Loss:
-    why = f"{summary(found)} had not reached {promoted} when that was promoted"
+    why = f"{found.summary} had not reached {promoted} when that was promoted"
     end = found.end or None
     return losses.Loss(
         node=node, timeline=found.timeline, begin=found.begin, end=end, why=why, kept=kept if end else None

@@ -84,7 +84,8 @@ def _silent_source(own: Relation, contact: Contact) -> Finding:
         code="source-silent",
         severity=Severity.ERROR,
         message=f"{_silence(own, contact)}; {last_commit(contact)}",
-        hint=f"if {own.peer} is lost, make sure that it is off; then on this machine: {ACCEPT_LOSS}",
+        hint=f"if your application still works, check the network; if {own.peer} is lost, make sure that it is off; "
+        f"then on the follower, in its folder: {ACCEPT_LOSS}",
     )
 
 
@@ -95,7 +96,7 @@ def _silent_follower(own: Relation, contact: Contact) -> Finding:
         code="follower-silent",
         severity=Severity.WARNING,
         message=f"{_silence(own, contact)}; {effect if is_unfenced else 'newer commits are only on this machine'}",
-        hint=f"check {own.peer} and the network; to do without it: haop follow --stop",
+        hint=f"check {own.peer} and the network; if it will not return: haop follow --stop",
     )
 
 

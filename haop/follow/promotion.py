@@ -201,6 +201,7 @@ def _with_passwords_that_work(cluster: Cluster, progress: Progress) -> Cluster:
 
 def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     project, engine = cluster.project, follower.engine_of(cluster)
+    contact = relation.contact(project.records)  # only a follower's has the time of its last commit
     if chosen.way in {Way.PLANNED, Way.FENCING}:
         with suppress(HaopError):  # `up` reports it; before, so that it adds nothing to the outage
             service.start(cluster, progress)
@@ -219,8 +220,9 @@ def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     if own.awaits_divergence and (primary := cluster.engine.observe().primary):
         fork = primary.server.forks[-1] if primary.server.forks else None
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
-        loss = losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=relation.PROMOTED_ALONE)
-        losses.add(project, loss)
+        since = f", and has the commits up to {findings.moment(at)}" if (at := contact and contact.last_commit) else ""
+        why = relation.PROMOTED_ALONE + since
+        losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
     _become_source(Cluster.of(load(project.root).whole))
 
 

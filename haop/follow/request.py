@@ -113,4 +113,4 @@ def _relation(found: project.Project) -> Relation | None:
 def _keep_divergence(cluster: Cluster, operator: Operator) -> None:
     if found := supervision.settle_superseded(cluster, operator):
         kept = f"; their WAL is in {found.kept}" if found.kept else ""
-        operator.tell([f"this machine has {divergence.summary(found)} that the other one lacks{kept}"])
+        operator.tell([f"this machine has {found.summary} that the other one lacks{kept}"])

@@ -88,7 +88,7 @@ def _settle(cluster: Cluster, own: Relation) -> bool:
     project = cluster.project
     if own.stage is Stage.SOURCE and own.awaits_divergence:
         if found := divergence.take_report(project, own):
-            record(project, "guard returned", f"{own.peer} is fenced; {divergence.summary(found)} had not arrived here")
+            record(project, "guard returned", f"{own.peer} is fenced; {found.summary} had not arrived here")
         return False
     if own.stage is Stage.SUPERSEDED:
         if fenced := fence(cluster):  # without the lock: no command may delay it

@@ -22,5 +22,6 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         yield Unfinished(Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint), _OWN)
     elif own.stage is Stage.SUPERSEDED:
         message = f"{own.peer} was promoted, and takes the writes; this cluster is fenced"
+        message += f"; it has {own.divergence.summary} that {own.peer} lacks" if own.divergence else ""
         hint = f"stop the application here; then make this cluster the follower of {own.peer}: haop follow"
         yield Unfinished(Finding(code="superseded", severity=Severity.ERROR, message=message, hint=hint), _OWN)

@@ -60,6 +60,12 @@ class Divergence:
     def is_loss(self) -> bool:
         return bool(self.commits) or self.is_partial
 
+    @property
+    def summary(self) -> str:
+        if self.is_partial:
+            return f"an unknown number of commits{f' (at least {self.commits})' if self.commits else ''}"
+        return {0: "no commit", 1: "1 commit"}.get(self.commits, f"{self.commits} commits")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Relation:

@@ -37,12 +37,13 @@ def printed(monkeypatch, capsys):
 def test_accepted_loss_ends_with_the_success_and_what_remains(printed):
     text = printed(LOST)
     assert "error:" not in text
-    assert text.splitlines()[-5:] == [
+    assert text.splitlines()[-6:] == [
         "promoted: db1 on this machine takes the writes",
         LOST.message,
-        "the cluster counts as degraded until you acknowledge the loss; next:",
-        "  1. on first, as soon as it runs: haop follow",
+        "the cluster counts as degraded until all of this is done:",
+        "  1. point your DNS name or load balancer at this machine",
         "  2. find out what your application must write again, then: haop acknowledge",
+        "  3. on first, as soon as it runs: haop follow",
     ]
 
 

@@ -2,11 +2,14 @@
 
 import socket
 import ssl
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import pytest
 
 from haop.follow import channel
+from haop.monitoring.alerts import alert_of
+from haop.monitoring.snapshot import Sampler
+from haop.system.waiting import wait_until
 from tests.compose import stacks
 from tests.follow.pair import pair_in
 
@@ -24,6 +27,14 @@ def answer_to_a_stranger(pair, folder, *, has_certificate):
             session.sendall(channel.line({"ask": "hello"}))
             return session.recv(1024)
         return b""
+
+
+def alerts_of(machine):
+    """What the notifier would raise, before and after its slow checks."""
+    with closing(Sampler(machine.cluster)) as sampler:
+        early = sampler.snapshot().findings
+        sampler.refresh_slow_metrics()
+        return {alert.name for each in (*early, *sampler.snapshot().findings) if (alert := alert_of(each))}
 
 
 @pytest.mark.core("compose")
@@ -46,13 +57,18 @@ def test_follow_hand_over_lose_a_machine_and_get_it_back(folder):
         second.power_off()
         assert "--accept-loss" in first.transcript("promote", "--yes", code=2).stderr
         first.haop("promote", "--accept-loss", "--yes", code=2)
-        first.haop("promote", "--accept-loss", answer="y", code=3)
+        assert "and has the commits up to 20" in first.haop("promote", "--accept-loss", answer="y", code=3)
         first.write("promoted")
 
         second.boot()
         stacks.docker("start", second.container("link"))
         second.await_finding("superseded")
         assert not second.takes_writes
+        counted = "it has 3 commits that"
+        wait_until(
+            lambda: counted in second.await_finding("superseded")["message"], deadline=60, waiting_for="the count"
+        )
+        assert alerts_of(second) == {"HaopSuperseded", "HaopCommitsLost"}
         assert "this machine has 3 commits that the other one lacks" in second.transcript("follow", "--yes").stderr
         second.await_notes(shared | {"promoted"})
         assert "3 commits had not reached this machine" in first.await_finding("commits-lost")["message"]

@@ -60,7 +60,6 @@ def follow(
         _serve(ctx, serve)
         return
     from haop.cli.output import follow as results
-    from haop.cli.output import status
     from haop.follow import request, setup
 
     def open_locked(root: Path) -> "Cluster":
@@ -80,7 +79,7 @@ def follow(
         return
     cluster, assessment = request.run(plan, open_locked, terminal)
     tolerated = ("commits-lost",) if isinstance(plan, request.TurnAround) else ()
-    show(status.result(cluster.project.spec, assessment, tolerated=tolerated), as_json)
+    show(results.followed(cluster, assessment, tolerated=tolerated), as_json)
 
 
 def promote(

@@ -6,6 +6,7 @@ from itertools import chain
 
 from haop.cli.output import Result, styled
 from haop.cli.output.cluster import connection_lines, started
+from haop.cli.output.status import result as status_result
 from haop.cli.output.status import status
 from haop.cluster import Cluster
 from haop.follow.drill import Proof
@@ -25,6 +26,13 @@ def ended(peer: str | None, is_told: bool) -> Result:
     return Result([text], {"schema": "haop.follow/1", "done": True, "ended": bool(peer), "other_machine_told": is_told})
 
 
+def followed(cluster: Cluster, assessment: Assessment, *, tolerated: Sequence[str]) -> Result:
+    """The status of a new follower, and what comes next."""
+    usual = status_result(cluster.project.spec, assessment, tolerated=tolerated)
+    advice = "\ndo not start the application on this machine; next, test the follower: haop drill follower"
+    return usual if usual.exit_code else usual._replace(text=chain(usual.text, [advice]))
+
+
 def promoted(cluster: Cluster, assessment: Assessment, plan: Plan) -> Result:
     """The new status. An open loss is no failure of this command, so it is named last, with what remains to do."""
     spec, primary = cluster.project.spec, assessment.status.primary
@@ -35,15 +43,17 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan) -> Result:
     if not (lost and primary) or assessment.refused_writes:
         return usual
     others = replace(assessment, findings=tuple(finding for finding in assessment.findings if finding not in lost))
+    is_away = plan.way not in {Way.PLANNED, Way.RESUME}
     steps = [
         *(["start the application in its folder: docker compose up --detach"] if spec.adopted_service else []),
-        *([] if plan.way in {Way.PLANNED, Way.RESUME} else [f"on {plan.peer}, as soon as it runs: haop follow"]),
+        "point your DNS name or load balancer at this machine",
         "find out what your application must write again, then: haop acknowledge",
+        *([f"on {plan.peer}, as soon as it runs: haop follow"] if is_away else []),
     ]
     ending = [
         styled(f"\npromoted: {primary.name} on this machine takes the writes", "bold green"),
         *(one_line(finding.message) for finding in lost),
-        "the cluster counts as degraded until you acknowledge the loss; next:",
+        "the cluster counts as degraded until all of this is done:",
         *(f"  {number}. {step}" for number, step in enumerate(steps, 1)),
     ]
     return usual._replace(text=chain([status(spec, others)], connection_lines(cluster), ending))
