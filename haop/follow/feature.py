@@ -91,7 +91,8 @@ class FollowFeature(Feature):
         spec = cluster.project.spec
         if relation.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
             idle = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.guests}
-            return [each for each in findings if each.node not in idle and each.code != "no-primary"]
+            others = (each for each in findings if each.code != "no-primary")
+            return [each for each in others if each.node not in idle or each.code == "fence-broken"]
         return [each for each in findings if not (spec.follows and each.node in spec.guests)]
 
     @contextmanager

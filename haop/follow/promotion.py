@@ -201,7 +201,8 @@ def _with_passwords_that_work(cluster: Cluster, progress: Progress) -> Cluster:
 
 def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     project, engine = cluster.project, follower.engine_of(cluster)
-    contact = relation.contact(project.records)  # only a follower's has the time of its last commit
+    # Only a follower's contact has the time of its last commit, and a source that answers may still send later ones.
+    contact = relation.contact(project.records) if chosen.way is Way.ALONE else None
     if chosen.way in {Way.PLANNED, Way.FENCING}:
         with suppress(HaopError):  # `up` reports it; before, so that it adds nothing to the outage
             service.start(cluster, progress)

@@ -84,7 +84,7 @@ class Remote:
             raise self._explained(error, output) from error
         with suppress(IndexError, TypeError, ValueError):
             return dict(json.loads(output.splitlines()[-1]))  # a login script may have printed something
-        hint = f"this must print a version: ssh {self.login} haop --version"
+        hint = f"log in as {self.login}, and check that this prints a version: haop --version"
         raise Refused(f"haop on {self.host} has not answered", hint=hint)
 
     def fetch_image(self, image: str, report: Callable[[str], None]) -> None:

@@ -45,6 +45,7 @@ _SOONEST_SECONDS = 2.0
 _FAILOVERS = {"failover", "guard failover"}  # actions of the audit trail
 # The persistent connections of the sampler hide these.
 _REFUSALS = {"connections-full", "refuses-haop"}
+_SECOND_WRITERS = {"fence-broken", "two-primaries"}
 _COLLATION = "collation-changed"
 
 Topology: TypeAlias = frozenset[tuple[str, str]]  # the nodes that answer, with their roles
@@ -120,7 +121,9 @@ class Snapshot:
     @property
     def _status_findings(self) -> tuple[Finding, ...]:
         """The ones that are not about replication are at most a minute old."""
-        findings = () if self.has_yielded else assess(self.spec, self.status)
+        findings = assess(self.spec, self.status)
+        if self.has_yielded:
+            findings = tuple(finding for finding in findings if finding.code in _SECOND_WRITERS)
         if self.is_overdue:
             return (*findings, not_examined("everything but the replication", "haop status fails or hangs"))
         if not (slow := self._current_slow):

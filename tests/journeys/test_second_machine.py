@@ -4,7 +4,6 @@ import json
 import os
 import pty
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -32,7 +31,8 @@ def site(folder, monkeypatch):
 
 def follow(site):
     first, second = site.shells
-    shutil.copytree(first.folder, second.folder, ignore=shutil.ignore_patterns(OLD))
+    second.folder.parent.mkdir(exist_ok=True)
+    first.run("cp", "--archive", str(first.folder), str(second.folder))
     advice = [each["hint"] for each in second.status()["findings"] if each["hint"]]
     assert ["on a second machine: haop follow" in each for each in advice] == [True]
     return second.transcript("follow", f"ssh://root@{first.host.address}{first.folder}", "--yes").stderr

@@ -43,7 +43,8 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan) -> Result:
     if not (lost and primary) or assessment.refused_writes:
         return usual
     others = replace(assessment, findings=tuple(finding for finding in assessment.findings if finding not in lost))
-    is_away = plan.way not in {Way.PLANNED, Way.RESUME}
+    is_silent = any(finding.code == "follower-silent" for finding in assessment.findings)
+    is_away = is_silent or plan.way not in {Way.PLANNED, Way.RESUME}
     steps = [
         *(["start the application in its folder: docker compose up --detach"] if spec.adopted_service else []),
         "point your DNS name or load balancer at this machine",
