@@ -172,15 +172,16 @@ def test_lock_in_a_project_of_another_user(shop: Cluster, other_user: dict[str, 
     assert as_nobody() == "held\n"
 
 
+@pytest.mark.quick
 def test_ctrl_c_while_reacquiring_the_guard_hold_is_no_error(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     project = support.make_project(folder / "shop").project
     guard_hold.prepare(project)
 
-    def interrupted(*_: object) -> None:
+    def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt), guard_hold.hold(project, "up"), guard_hold.release(project, "up"):
-        monkeypatch.setattr(guard_hold, "_acquire", interrupted)
+        monkeypatch.setattr(guard_hold, "wait_until", interrupted)
     assert guard_hold.reason(project) is None
 
 
