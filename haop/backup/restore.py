@@ -13,6 +13,7 @@ from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.cluster.feature import prepare_replacement
 from haop.engines.base import Restorable
+from haop.engines.nodes import observe_after_stall
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config import limits
 from haop.model.service import State
@@ -115,14 +116,15 @@ class ClusterRestore:
             recovery.stage(node, progress, "primary", repository.note(before, end, before.writer))
             outcome.detail = recovery.choice.summary
             with guard_hold.hold(cluster.project, "restore"):
-                primary = cluster.engine.observe().primary
+                primary = observe_after_stall(cluster.engine.observe).primary
                 if (
                     not primary
                     or restore_node(recovery.service, primary.name) != node
                     or primary.server.timeline > highest
                 ):
                     hint = "repeat the command once there is a primary: haop status"
-                    raise Refused("another node is the primary now; nothing was changed", hint=hint)
+                    problem = "another node is the primary now" if primary else "there is no longer a primary"
+                    raise Refused(f"{problem}; nothing was changed", hint=hint)
                 lost = require_hosts(cluster, despite_lost=True)
                 prepare_replacement(cluster)
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):

@@ -3,6 +3,7 @@
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.drills import queries
+from haop.engines.nodes import observe_after_stall
 from haop.errors import NoPrimary
 from haop.model.finding import Finding, Severity
 from haop.model.lsn import Lsn
@@ -56,7 +57,7 @@ def finish(cluster: Cluster) -> None:
 
 
 def _drop_ledger(cluster: Cluster) -> Lsn:
-    primary = cluster.engine.observe().primary
+    primary = observe_after_stall(cluster.engine.observe).primary
     if not primary:
         raise NoPrimary("there is no longer a primary", hint="haop status")
     return queries.drop_ledger(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database)

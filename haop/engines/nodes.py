@@ -27,6 +27,7 @@ from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
 _REPLAY_SECONDS = 60.0
+_STALL_SECONDS = 15.0
 _EXITED = {State.STOPPED, State.ABSENT}
 
 
@@ -112,6 +113,16 @@ def observe_cluster(
         primary = observe_node(status.primary.name)
         status = replace(status, nodes=tuple(primary if n.name == primary.name else n for n in status.nodes))
     return status
+
+
+def observe_after_stall(observe_once: Callable[[], ClusterStatus]) -> ClusterStatus:
+    """For a command that is halfway: a primary that misses one probe, as on a busy machine, must not end it."""
+    deadline = SYSTEM_CLOCK.monotonic() + _STALL_SECONDS
+    while True:
+        status = observe_once()
+        is_silent = any(isinstance(node, Unreachable) and node.kind is NoAnswer.SILENT for node in status.nodes)
+        if status.primaries or not is_silent or SYSTEM_CLOCK.monotonic() > deadline:
+            return status
 
 
 def observe_servers(spec: ClusterSpec, runtime: Runtime, admin: Login) -> ClusterStatus:

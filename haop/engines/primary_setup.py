@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from itertools import product
 
-from haop.engines.nodes import Nodes
+from haop.engines.nodes import Nodes, observe_after_stall
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import StartupResponse
 from haop.model.settings import SUPERUSER
@@ -74,7 +74,7 @@ def primary_of(nodes: Nodes) -> str:
     Raises:
         NoPrimary: there is none, or more than one.
     """
-    observed = nodes.observe()
+    observed = observe_after_stall(nodes.observe)
     if not observed.primary:
         raise no_primary_error(observed, "there is no longer a primary", "haop status")
     return observed.primary.name

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from haop.cluster import Cluster
+from haop.engines.nodes import observe_after_stall
 from haop.errors import BadConfiguration, ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.config.databases import DatabaseSpec
 from haop.model.config.spec import ClusterSpec, node_image
@@ -55,7 +56,7 @@ def converge(cluster: Cluster, progress: Progress) -> None:
     spec = cluster.project.spec
     if not (spec.roles or spec.databases or spec.extensions):
         return
-    observed = cluster.engine.observe()
+    observed = observe_after_stall(cluster.engine.observe)
     if not observed.primary:
         raise no_primary_error(observed, "there is no longer a primary", "haop status")
     primary = observed.primary.endpoint

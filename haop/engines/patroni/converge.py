@@ -10,7 +10,7 @@ from datetime import timedelta
 from haop import features
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS
-from haop.engines.nodes import verify_replay
+from haop.engines.nodes import observe_after_stall, verify_replay
 from haop.engines.patroni import (
     dynamic_configuration,
     election,
@@ -213,7 +213,7 @@ class Converging:
 
     def verify(self) -> None:
         """Wait until every running standby streams, and replays a token."""
-        observed = self._nodes.observe()
+        observed = observe_after_stall(self._nodes.observe)
         if not observed.primary:
             raise no_primary_error(observed, "there is no longer a primary", "haop up")
         running = {node.name for node in observed.nodes if node.service.state is State.RUNNING}

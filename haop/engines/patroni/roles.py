@@ -9,10 +9,11 @@ from haop.engines.base import REJOIN_SECONDS, EventCallback, Switch
 from haop.engines.nodes import choose
 from haop.engines.patroni import reported_loss
 from haop.engines.patroni.control import PatroniNodes
-from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary
+from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.project.audit import audited
+from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -43,12 +44,28 @@ class Switchover:
             outcome.detail = str(plan)
             with progress.step(f"Patroni moves the primary from {plan.old} to {plan.new}"):
                 note("stopping", plan.old)
-                nodes.request(plan.old, "/switchover", {"leader": plan.old, "candidate": plan.new})
+                request_switchover(nodes, plan)
                 await_primary(nodes, plan.new)
                 note("promoted", plan.new)
                 reported_loss.forget_primary(nodes, plan.old)
             with progress.step(f"{plan.old} follows {plan.new}"):
                 return nodes.await_streaming(following, REJOIN_SECONDS, hurry=True).held_standbys
+
+
+def request_switchover(nodes: PatroniNodes, plan: Switch) -> None:
+    """Patroni gives the candidate's API two seconds, and refuses if that is slow once. So ask again for a while.
+
+    Raises:
+        HaopError: Patroni refuses, with its reason.
+    """
+    deadline = SYSTEM_CLOCK.monotonic() + _READY_SECONDS
+    while True:
+        try:
+            return nodes.request(plan.old, "/switchover", {"leader": plan.old, "candidate": plan.new})
+        except Refused as error:
+            if "no good candidates" not in error.message or SYSTEM_CLOCK.monotonic() > deadline:
+                raise
+        SYSTEM_CLOCK.sleep(0.5)
 
 
 def await_primary(nodes: PatroniNodes, name: str) -> None:
