@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from haop.cluster import Cluster
 from haop.cluster.feature import features
+from haop.errors import Refused
 from haop.model.config.deployment import COMPOSE
 from haop.project import Project, load, placement
 from haop.project.placement import Placement
@@ -20,13 +21,19 @@ def for_up(cluster: Cluster, progress: Progress) -> Cluster:
 
 @contextmanager
 def kept_on_error(project: Project) -> Iterator[None]:
-    """A cluster that has got no home keeps its placement: else another command than `haop up` would move its guard."""
+    """A cluster that has got no home keeps its placement: else another command than `haop up` would move its guard.
+
+    A refusal does not record this machine's cgroup driver either, which would change what `haop render` writes.
+    """
+    before = project.placement
     try:
         yield
-    except BaseException:
-        if project.placement.no_home and project.records == project.state:
+    except BaseException as error:
+        with_other_driver = replace(before, is_cgroupfs=not before.is_cgroupfs)
+        is_refused = isinstance(error, Refused) and placement.read(project.records) == with_other_driver
+        if is_refused or (before.no_home and project.records == project.state):
             with suppress(OSError):
-                placement.write(project.state, project.placement)
+                placement.write(project.records, before)
         raise
 
 
