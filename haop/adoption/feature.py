@@ -11,8 +11,7 @@ from pathlib import Path
 from haop.cluster import Cluster, access, adopted_volume
 from haop.cluster.feature import Feature
 from haop.errors import HaopError
-from haop.model.finding import Finding, Severity
-from haop.model.service import State
+from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
 
@@ -77,9 +76,12 @@ class AdoptionFeature(Feature):
     def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
         """The application may have a new password of its own; a service without haop's lines has a finding."""
         codes = {finding.code for finding in findings}
-        if "no-primary" in codes and (elsewhere := _without_volume(cluster, status)):
-            others = (each for each in findings if each.code not in {"no-primary", "data-kept"})
-            return [elsewhere, *(replace(each, hint=None) for each in others)]
+        if "no-primary" in codes and cluster.project.spec.adopted:
+            from haop.adoption.findings import without_volume
+
+            if elsewhere := without_volume(cluster, status):
+                rest = (each for each in findings if each.code not in {"no-primary", "data-kept"})
+                return [elsewhere, *(replace(each, hint=None) for each in rest)]
         if "service-replaced" in codes:
             findings = [each for each in findings if (each.code, each.node) != ("addon-down", "endpoint")]
         if cause := next((each for each in findings if each.code in {"files-put-back", "service-replaced"}), None):
@@ -104,18 +106,3 @@ class AdoptionFeature(Feature):
 
 
 FEATURE = AdoptionFeature()
-
-
-def _without_volume(cluster: Cluster, status: ClusterStatus) -> Finding | None:
-    """Why there is no primary in a folder that was copied to another machine, where `haop up` would refuse."""
-    spec = cluster.project.spec
-    if spec.hosts or not spec.adopted or any(node.service.state is not State.ABSENT for node in status.nodes):
-        return None
-    from haop.docker import volumes
-
-    for node, volume in spec.adopted.items():
-        if not volumes.exists(cluster.runtime.containers(node).client, volume):
-            message = f"no node answers: the adopted volume {volume} is not on this machine"
-            hint = volumes.hint_without_volume(node)
-            return Finding(code="no-primary", severity=Severity.ERROR, message=message, hint=hint)
-    return None
