@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from docker.errors import NotFound
 
-from haop.docker.containers import Containers
+from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.docker.volumes import INTERNAL
 
@@ -20,7 +20,10 @@ def find(containers: Containers, project: str) -> set[str]:
         listed = containers.client.containers(all=True, filters={"label": [mine, "com.docker.compose.oneoff=False"]})
         volumes = containers.client.volumes(filters={"label": mine})["Volumes"] or []
     names = {volume["Labels"][_VOLUME] for volume in volumes}
-    found = {c["Labels"][_SERVICE] for c in listed} | {name for name in names if containers.volume_exists(name)}
+    # A failover waits for this, so only the volumes that the list leaves in doubt get a request of their own.
+    ours = {volume["Name"] for volume in volumes if volume["Labels"].get(IDENTITY) == containers.identity}
+    certain = {name for name in names - containers.adopted.keys() if f"{containers.project}_{name}" in ours}
+    found = {c["Labels"][_SERVICE] for c in listed} | certain | set(filter(containers.volume_exists, names - certain))
     return found - {c["Labels"][_SERVICE] for c in listed if INTERNAL in c["Labels"]}
 
 
@@ -34,21 +37,21 @@ def internal(containers: Containers) -> set[str]:
 def projects_with(containers: Containers, volume: str) -> set[str]:
     """The projects of all clusters that have a volume of this name."""
     with translate_errors("list volumes"):
-        found = containers.client.volumes(filters={"label": [f"{_VOLUME}={volume}", "io.haop.id"]})["Volumes"] or []
+        found = containers.client.volumes(filters={"label": [f"{_VOLUME}={volume}", IDENTITY]})["Volumes"] or []
     return {each["Labels"][_PROJECT] for each in found}
 
 
 def volumes(containers: Containers) -> frozenset[tuple[str, str]]:
     """The volumes of this cluster, each with the time of its creation."""
     with translate_errors("list volumes"):
-        found = containers.client.volumes(filters={"label": f"io.haop.id={containers.identity}"})["Volumes"] or []
+        found = containers.client.volumes(filters={"label": f"{IDENTITY}={containers.identity}"})["Volumes"] or []
     return frozenset((volume["Name"], volume["CreatedAt"]) for volume in found)
 
 
 def former_name(containers: Containers, identity: str, project: str) -> str | None:
     """The former project name of this cluster's volumes, if its name in `haop.toml` was changed; else None."""
     with translate_errors("list volumes"):
-        volumes = containers.client.volumes(filters={"label": f"io.haop.id={identity}"})["Volumes"] or []
+        volumes = containers.client.volumes(filters={"label": f"{IDENTITY}={identity}"})["Volumes"] or []
     return next((name for v in volumes if (name := v["Labels"].get(_PROJECT, project)) != project), None)
 
 

@@ -14,7 +14,6 @@ from haop.logical import findings
 from haop.logical.watcher import keeper_settings
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
-from haop.operations import ending
 from haop.postgres.connection import connected, query
 from haop.project import Project, replacement
 from haop.project.audit import record
@@ -78,6 +77,8 @@ class LogicalFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         spec = cluster.project.spec
         if (replaced := replacement.read(cluster.project)) and replaced.subscriptions:
+            from haop.operations import ending  # noqa: PLC0415 - it imports jinja2, which would slow down every command
+
             names = [name for name in ending.disabled_subscriptions(cluster) if name in replaced.subscriptions]
             yield from findings.disabled(names, replaced.by)
         if not spec.logical or not status.primary:

@@ -3,6 +3,7 @@
 The limits are a little above today's counts. Raise one only if its command is worth being slower for the reason.
 """
 
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from haop.cluster.trends import sample
 from haop.operations.up import up
 from haop.postgres.binaries import installations
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.programs import run
 from tests import support
 from tests.postgres import costs
 
@@ -20,7 +22,7 @@ from tests.postgres import costs
 DOCKER_REQUESTS = {
     "status": {"local": 0, "compose": 17},
     "switchover": {"local": 0, "compose": 70},
-    "failover": {"local": 0, "compose": 56},
+    "failover": {"local": 0, "compose": 50},
 }
 NEVER_NEEDED = {"jinja2", "haop.backup.repository", "haop.engines.patroni", "haop.etcd", "haop.cli.commands.backup"}
 
@@ -35,6 +37,14 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 def names(programs: list[str]) -> list[str]:
     return [Path(program.split()[0]).name for program in programs]
+
+
+@pytest.mark.quick
+def test_hooks_of_features_import_nothing_that_only_some_commands_need() -> None:
+    script = "import sys; from haop.cluster.feature import features; features(); print(*sys.modules)"
+    modules = {*run((sys.executable, "-P", "-c", script)).stdout.split()}
+    assert "haop.logical.feature" in modules
+    assert {*NEVER_NEEDED, "cryptography"} & modules == set()
 
 
 @pytest.mark.differs("compose")  # counts the requests to Docker
@@ -70,7 +80,7 @@ def test_switchover(shop: Cluster, runtime: str) -> None:
     assert len(found.logins) <= 9, "without a guard, three of them are for ANALYZE"
     probes = len([*installations()]) + 2 if runtime == "local" else 0  # for the version, TLS and the servers' user
     assert names(found.programs).count("postgres") <= probes
-    assert [name for name in names(found.programs) if name != "postgres"] == ["sh" if runtime == "local" else "docker"]
+    assert [name for name in names(found.programs) if name != "postgres"] == ["sh"] * (runtime == "local")
     assert len(found.docker_requests) <= DOCKER_REQUESTS["switchover"][runtime]
     assert not NEVER_NEEDED & {*found.modules}
 
