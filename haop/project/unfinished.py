@@ -66,8 +66,15 @@ def findings(project: Project) -> Iterator[Finding]:
 
 
 def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> list[Finding]:
+    """These findings, with hints that complete unfinished work instead of a part of it."""
     mended = leading_out(project)
-    return [replace(finding, hint=mended(finding.hint)) for finding in found]
+    repairs = {finding.node: finding.hint for finding in found if finding.code == "interrupted"}
+
+    def hint(finding: Finding) -> str | None:
+        is_left_fenced = finding.code == "fenced" and finding.node in repairs and "haop rejoin" in (finding.hint or "")
+        return mended(repairs[finding.node] if is_left_fenced else finding.hint)
+
+    return [replace(finding, hint=hint(finding)) for finding in found]
 
 
 def interrupted(message: str, hint: str, node: str | None = None) -> Finding:

@@ -80,6 +80,21 @@ def test_hints_name_only_commands_that_are_allowed(project, first, second):
         unfinished.require_allowed(project, command, changing=True)
 
 
+@pytest.mark.parametrize(
+    ("state", "node", "hint", "expected"),
+    [
+        ("drill", "db1", "haop rejoin db1", "repair the cluster: haop drill heal"),
+        ("switchover", "db1", "haop rejoin db1", "repair the cluster: haop up"),
+        ("drill", "db1", "haop rebuild db1", "haop rebuild db1"),
+        ("drill", "db2", "haop rejoin db2", "haop rejoin db2"),
+    ],
+)
+def test_node_that_an_interrupted_command_has_left_fenced_needs_only_its_repair(project, state, node, hint, expected):
+    STATES[state](project)
+    fenced = Finding(code="fenced", severity=Severity.ERROR, node=node, message="", hint=hint)
+    assert unfinished.with_hints_that_lead_out(project, [fenced, *unfinished.findings(project)])[0].hint == expected
+
+
 @pytest.mark.parametrize("damage", DAMAGE, ids=range(len(DAMAGE)))
 @pytest.mark.parametrize("name", FILES)
 def test_damaged_record_is_one_clear_error(project, haop, name, damage):
