@@ -1,4 +1,7 @@
-"""A moved, deleted or duplicated project directory is reported, and the running cluster stays accessible."""
+"""A moved or duplicated project directory of local servers is reported, and the running cluster stays accessible.
+
+Containers do not need the directory: see `tests/compose/test_applied.py`.
+"""
 
 import shutil
 from collections.abc import Iterator
@@ -11,7 +14,9 @@ from haop.cluster import Cluster
 from haop.operations import status
 from haop.project import load
 from tests import support
-from tests.conftest import Haop, only_compose, only_local
+from tests.conftest import Haop, only_local
+
+pytestmark = only_local
 
 
 @pytest.fixture(scope="module")
@@ -44,7 +49,6 @@ def assert_refused(haop: Haop, folder: Path, command: str, *says: str) -> None:
         assert word in done.err
 
 
-@pytest.mark.differs("compose")  # the containers' mounts name the old folder
 def test_moved_project_directory_is_reported(shop: Cluster, haop: Haop) -> None:
     root = shop.project.root
     moved = root.rename(root.with_name("moved"))
@@ -52,41 +56,22 @@ def test_moved_project_directory_is_reported(shop: Cluster, haop: Haop) -> None:
     (finding,) = (f for f in found.findings if f.code == "folder-lost")
     assert f"db1 and db2 cannot be restarted: their files in {root}/.haop are gone" in finding.message
     assert_refused(haop, moved, "up", f"their files in {root}/.haop are gone", "haop down, haop up")
-    shutil.rmtree(root, ignore_errors=True)  # Docker recreates the mount directories of a restarted container
     moved.rename(root)
     assert haop("-C", str(root), "up").code == 0, "put back, everything is as it was"
 
 
-@only_compose  # local servers keep their data in .haop
-def test_deleted_state_directory_is_reported(shop: Cluster, haop: Haop) -> None:
-    root, state = shop.project.root, shop.project.state
-    state.rename(root.with_name("kept"))
-    codes = {f.code for f in status.observe(Cluster.of(load(root))).findings}
-    assert "folder-lost" in codes
-    assert_refused(haop, root, "up", f"their files in {root}/.haop are gone")
-    assert_refused(haop, root, "render", "has no certificate authority, but ", f"started from {root}")
-    shutil.rmtree(state, ignore_errors=True)
-    root.with_name("kept").rename(state)
-    assert haop("-C", str(root), "up").code == 0
-
-
-@pytest.mark.differs("compose")  # the containers' mounts name the first checkout
 def test_second_checkout_is_refused(shop: Cluster, haop: Haop) -> None:
     root = shop.project.root
     second = root.with_name("second")
     shutil.copytree(root, second, ignore=shutil.ignore_patterns(".haop"))
-    if shop.project.spec.runtime == "local":
-        port = shop.project.spec.nodes[0].port
-        assert_refused(haop, second, "up", f"port {port} of db1 is in use by process", f"{root}/.haop/local/db1/data")
-        done = haop("-C", str(second), "status")
-        assert f"{root}/.haop/local/db1/data" in done.out.replace("\n", ""), done.out
-    else:
-        assert_refused(haop, second, "up", "has no certificate authority, but ", f"they were started from {root}")
+    port = shop.project.spec.nodes[0].port
+    assert_refused(haop, second, "up", f"port {port} of db1 is in use by process", f"{root}/.haop/local/db1/data")
+    done = haop("-C", str(second), "status")
+    assert f"{root}/.haop/local/db1/data" in done.out.replace("\n", ""), done.out
     assert not (second / ".haop" / "tls").exists()
     shutil.rmtree(second)
 
 
-@only_local  # the files are the same on both runtimes, and local is faster
 def test_project_in_git_repository_warns_of_git_clean(folder: Path, haop: Haop, runtime: str) -> None:
     """`init` and the first `up` warn, unless haop.toml is a symlink and .env and .haop are outside the repository."""
     (folder / "work" / ".git").mkdir(parents=True)

@@ -145,6 +145,23 @@ def test_a_running_cluster_is_operated_and_restored(commit, runtime):
     operate_and_restore(commit, runtime)
 
 
+def test_lost_folder_of_containers_without_an_applied_copy_is_reported():
+    require_compose()
+    with released([*RELEASES][-1]) as old, project_of(old, "compose") as project:
+        start(old, project)
+        old.run(project, "guard", "stop", "--yes")
+        kept = (state := project / ".haop").rename(project.with_name("kept"))
+        try:
+            assert "folder-lost" in {each["code"] for each in CURRENT.json(project, "status", code=3)["findings"]}
+            assert f"their files in {state} are gone" in CURRENT.run(project, "up", code=2).err
+            assert "has no certificate authority, but " in CURRENT.run(project, "render", code=2).err
+            assert not (state / "tls").exists()
+        finally:
+            shutil.rmtree(state, ignore_errors=True)
+            kept.rename(state)
+        healthy_primary(project, "up", "--yes")
+
+
 @pytest.mark.parametrize("commit", LATER)
 @pytest.mark.slow
 def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
