@@ -33,7 +33,7 @@ from haop.system import privileges
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
 SALVAGE = "salvage"  # among the records: WAL that a rewind or a rebuild discarded
-CURRENT = ".current"  # see `haop.project.applied`
+CURRENT, NEXT = ".current", ".new"  # see `haop.project.applied`
 _APPLIED_CONFIGURATION = f"{records.APPLIED}/project/{CURRENT}"
 _DEFAULT_PLACEMENT = Placement()
 _NAMED_PROJECT = re.compile(r"# The database runs in the cluster of (.*)/haop\.toml")  # endpoint/override.yaml.j2
@@ -417,10 +417,9 @@ def _written_paths(root: Path) -> Iterator[Path]:
         if Path(top) in {root / STATE / "local", root / STATE / "metrics"}:  # there the guard listens on a socket
             folders.clear()
             continue
-        if Path(top).parent == root / STATE / records.APPLIED:  # its links are replaced, never written through
-            folders.clear()
-            continue
-        yield from (Path(top, name) for name in (*folders, *files))
+        # The links of the applied copy are replaced, never written through.
+        links = {CURRENT, NEXT} if Path(top).parent == root / STATE / records.APPLIED else set()
+        yield from (Path(top, name) for name in (*folders, *files) if name not in links)
         folders[:] = [name for name in folders if not name.startswith("postgres-")]  # a copy of PostgreSQL's package
 
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TypeAlias
 
-from haop.project import CONFIG, CURRENT, ENV, STATE, Project, placement, records
+from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, placement, records
 from haop.system import package, state_file
 
 Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
@@ -110,7 +110,7 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
     for each in (folder / name, *(path for path in (folder / name).rglob("*") if path.is_dir())):
         each.chmod(0o755)  # whatever the umask is
         state_file.sync_folder(each)
-    (link := folder / ".new").unlink(missing_ok=True)
+    (link := folder / NEXT).unlink(missing_ok=True)
     link.symlink_to(name)
     link.replace(current)
     state_file.sync_folder(folder)

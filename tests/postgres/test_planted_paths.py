@@ -4,6 +4,7 @@ A Python audit hook collects the paths while the commands run on a cluster, so n
 """
 
 import os
+import re
 import shutil
 import stat
 import subprocess
@@ -45,6 +46,7 @@ LIFE_CYCLE = (
     "salvage list", "doctor --fix --yes", "down",
 )  # fmt: skip
 READ_ONLY_PATHS = {"haop.toml"}  # it is only read
+OWN_LINK = re.compile(r"\.haop/applied/\w+/\.(current|new)")  # it is replaced, never written through
 # These may be symlinks to another disk, where the user who made the link may write anyway.
 MAY_BE_SYMLINK = set() if os.geteuid() == 0 else {".haop/local/db2", ".haop/local/db2/data"}
 SECRET = "known to root alone"
@@ -133,7 +135,9 @@ def test_symlinks_and_special_files_in_project_are_refused(
     own = [
         path
         for path in paths
-        if not path.startswith((".haop/local/", ".haop/postgres-")) and path not in READ_ONLY_PATHS
+        if not path.startswith((".haop/local/", ".haop/postgres-"))
+        and path not in READ_ONLY_PATHS
+        and not OWN_LINK.fullmatch(path)
     ]
     assert len(own) > 20, "it does find them"
     for path in own:
