@@ -40,11 +40,12 @@ class _Text(NamedTuple):
     may_lose: bool = False
 
 
-class _Writes(NamedTuple):
+class Writes(NamedTuple):
     """Whether the application can write."""
 
     text: str
     remedy: str | None = None  # None: it can
+    cause: Finding | None = None  # why it cannot, if a finding says so
 
 
 _PROMOTED = "{node} is the primary now"
@@ -94,7 +95,7 @@ def of_event(cluster: str, event: Event, seen: Observation) -> Message:
     text = _EVENTS[event.action, event.outcome]
     title = text.title.format(node=event.node or "a standby")
     unknown = "unknown; commits that only the old primary had are not on the new one"
-    writes = _writes(seen)
+    writes = writes_of(seen)
     lines = {
         "What": title,
         "Why": event.detail,
@@ -116,7 +117,7 @@ def firing(cluster: str, alert: Alert, finding: Finding, seen: Observation, sinc
     lines = {
         "What": finding.message,
         "Why": _cause(seen, since) if alert is NO_PRIMARY else None,
-        "Writes": _writes(seen).text,
+        "Writes": writes_of(seen).text,
         "Lost": _loss(seen),
         "Do": "wait: this is a drill, which repairs its own fault" if drill else _remedy(finding),
         "More": f"haop explain {finding.code}",
@@ -136,7 +137,7 @@ def resolved(
 ) -> Message:
     """The message of an observed recovery; `span` is the begin and the end of the problem."""
     is_loss = alert is COMMITS_LOST  # its finding ends by `haop acknowledge`, which brings nothing back
-    writes = _writes(seen)
+    writes = writes_of(seen)
     end = "closed by an operator" if is_loss else "ended" if writes.remedy else "solved"
     lost = "those commits: haop has not brought them back" if is_loss else _loss(seen)
     if PROMOTED_ALONE in finding.message:  # it also ends when the other machine returns, and counts them
@@ -161,7 +162,7 @@ def resolved(
     )
 
 
-def _writes(seen: Observation) -> _Writes:
+def writes_of(seen: Observation) -> Writes:
     by_code = {finding.code: finding for finding in seen.findings}
     verdicts = {
         "two-primaries": "go to more than one node: stop the application",
@@ -171,27 +172,28 @@ def _writes(seen: Observation) -> _Writes:
         "no-primary": "fail: there is no primary",
     }
     if code := next((code for code in verdicts if code in by_code), None):
-        return _Writes(verdicts[code], _remedy(by_code[code]))
+        return Writes(verdicts[code], _remedy(by_code[code]), by_code[code])
     if seen.primary:
         return _writes_to_primary(seen)
     if seen.source:
-        return _Writes(f"go to {seen.source}")
-    return _Writes("unknown: haop cannot query the primary", "haop status")
+        return Writes(f"go to {seen.source}")
+    return Writes("unknown: haop cannot query the primary", "haop status")
 
 
-def _writes_to_primary(seen: Observation) -> _Writes:
+def _writes_to_primary(seen: Observation) -> Writes:
     if finding := next((each for each in seen.findings if _stops_writes(each, seen)), None):
         if finding.code == "addon-down":
-            return _Writes(f"fail through {finding.node}; {seen.primary} is the primary", _remedy(finding))
-        return _Writes(f"fail: {finding.message}", _remedy(finding))
+            return Writes(f"fail through {finding.node}; {seen.primary} is the primary", _remedy(finding), finding)
+        return Writes(f"fail: {finding.message}", _remedy(finding), finding)
     if seen.commits_wait:
         hint = "bring a standby back: haop up; if commits still wait: haop status"
-        return _Writes(f"wait for a synchronous standby; {seen.primary} is the primary", hint)
+        cause = next((each for each in seen.findings if each.code == "sync-unsatisfied"), None)
+        return Writes(f"wait for a synchronous standby; {seen.primary} is the primary", hint, cause)
     if finding := next((each for each in seen.unverified if _stops_writes(each, seen)), None):
-        return _Writes(
-            f"unknown: {seen.primary} is the primary, but at the last check {finding.message}", "haop status"
+        return Writes(
+            f"unknown: {seen.primary} is the primary, but at the last check {finding.message}", "haop status", finding
         )
-    return _Writes(f"work; {seen.primary} is the primary")
+    return Writes(f"work; {seen.primary} is the primary")
 
 
 def _stops_writes(finding: Finding, seen: Observation) -> bool:

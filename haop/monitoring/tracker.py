@@ -28,6 +28,7 @@ DRILL_ACTION = "alert drill"  # begun, with the names of its alerts as detail; d
 RECENT = timedelta(days=7)  # an observation has the events of this time
 _DRILL_LASTS = timedelta(minutes=5)  # a killed drill records no end
 _RECOVERY_SECONDS = 10.0  # a problem that returns within this time has not ended
+_SETTLING_SECONDS = 120.0  # the same, while writes fail without an alert of their own
 _FORGOTTEN_SECONDS = 120.0  # a problem that was not sent yet, and is hidden for this long, begins anew
 _RETRY = timedelta(minutes=5)  # the guard repeats a failed failover within this time
 _REPORTED_BY = {"offsite": "backup"}
@@ -111,10 +112,17 @@ class Tracker:
                 problem.missing_since = None
             elif problem.missing_since is None:
                 problem.missing_since = clock
-            elif clock - problem.missing_since >= scaled(_RECOVERY_SECONDS):
+            elif clock - problem.missing_since >= scaled(self._recovery_seconds(seen)):
                 del self._problems[key]
                 span = problem.since, now - timedelta(seconds=clock - problem.missing_since)
                 yield messages.resolved(self._cluster, problem.alert, problem.finding, seen, span, drill=problem.drill)
+
+    def _recovery_seconds(self, seen: Observation) -> float:
+        """Writes may fail too briefly for an alert, as while a host returns: nothing would report their end."""
+        writes = messages.writes_of(seen)
+        alert = alert_of(writes.cause) if writes.cause else None
+        cause = self._problems.get(_key(alert, writes.cause)) if alert and writes.cause else None
+        return _SETTLING_SECONDS if writes.remedy and not (cause and cause.notified) else _RECOVERY_SECONDS
 
     def _drilled(self, now: datetime) -> list[str]:
         """The alerts that a running drill provokes, its own first. Any other alert is real."""

@@ -214,7 +214,7 @@ def test_sender_that_was_cut_off_is_reported_and_sends_no_old_news(site):
         time.sleep(30)  # the host that is cut off finds the two others silent
     wait_until(lambda: len(silent()) > 1, deadline=120, pause=0.5, waiting_for="the recovery")
     site.await_health(180)
-    assert silent() == [f"{site.name}: {title}", f"{site.name}: solved: {title}"]
+    assert silent() == [f"{site.name}: {title}", f"{site.name}: solved: {title}"], receiver.messages
 
 
 def test_cluster_is_restored_from_a_host_without_a_node(site):

@@ -137,12 +137,28 @@ def test_no_message_says_solved_or_nothing_to_do_while_writes_fail(seen):
     run.messages(None, 30)
     events = [event(action) for action in ("guard failover", "guard repaired", "notify test")]
     silent = replace(finding("etcd-full"), hint=None)
-    sent = run.messages(replace(seen, events=tuple(events), findings=(*seen.findings, silent)), 100)
+    sent = run.messages(replace(seen, events=tuple(events), findings=(*seen.findings, silent)), 200)
     assert {"HaopFailoverHappened", "guard repaired", "HaopAlertTest", "HaopFinding"} <= {each.alert for each in sent}
     (ended,) = (each for each in sent if each.status == "resolved")
     assert ended.title.startswith("shop: writes are not restored; ended: no metrics")
     assert not [each for each in sent if re.search("solved|nothing to do", each.title + each.body)]
     assert "success" not in {each.kind for each in sent}
+
+
+@pytest.mark.parametrize("passing", [having(finding("endpoint-refused", "proxy-h2")), having(commits_wait=True)])
+def test_end_of_a_problem_waits_for_writes_that_fail_too_briefly_for_an_alert(passing):
+    """Else the last message would say that writes are not restored."""
+    run = Run()
+    run.messages(having(finding("etcd-full")), 200)
+    assert run.messages(HEALTHY, 8) + run.messages(passing, 4) == []
+    assert [each.title for each in run.messages(HEALTHY, 1)] == ["shop: solved: etcd-full of None"]
+
+
+def test_end_of_a_problem_does_not_wait_for_writes_that_have_their_own_alert():
+    run, refused = Run(), finding("endpoint-refused", "proxy-h2")
+    run.messages(having(finding("etcd-full"), refused), 200)
+    (ended,) = run.messages(having(refused), 11)
+    assert ended.title == "shop: writes are not restored; ended: etcd-full of None"
 
 
 def test_failover_message_does_not_assume_that_the_application_works_again():
