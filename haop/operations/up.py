@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from haop.cluster import Cluster, disks, orphans
 from haop.cluster.feature import Feature, features
-from haop.engines.base import ignore_event
+from haop.engines.base import Restorable, ignore_event
 from haop.errors import Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
@@ -190,12 +190,15 @@ def _kill_intruders(cluster: Cluster) -> None:
 
 
 def _complete_restore(cluster: Cluster) -> None:
-    """Stop a primary whose restore was interrupted when haop was killed; its next start swaps in the restored data."""
-    runtime = cluster.runtime
-    if runtime.data:
+    """Stop a primary whose restore was interrupted when haop was killed; its next start swaps in the restored data.
+
+    The standbys are marked for a rebuild once more: one may have rejoined the old data meanwhile.
+    """
+    data, engine = cluster.runtime.data, cluster.engine
+    if data and isinstance(engine, Restorable):
         for node in cluster.project.spec.nodes:
-            if runtime.data.replacing(node.name) and _has_state(cluster, node.name, State.RUNNING):
-                runtime.stop(node.name)
+            if data.replacing(node.name) and _has_state(cluster, node.name, State.RUNNING):
+                engine.activate_restored_data(node.name, node.name)
 
 
 def _renews_routes(cluster: Cluster) -> bool:

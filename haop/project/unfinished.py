@@ -71,8 +71,9 @@ def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> li
     repairs = {finding.node: finding.hint for finding in found if finding.code == "interrupted"}
 
     def hint(finding: Finding) -> str | None:
-        is_left_fenced = finding.code == "fenced" and finding.node in repairs and "haop rejoin" in (finding.hint or "")
-        return mended(repairs[finding.node] if is_left_fenced else finding.hint)
+        repair = repairs.get(finding.node) or repairs.get(None)  # without a node: of the whole cluster
+        is_left_fenced = repair and finding.code == "fenced" and "haop rejoin" in (finding.hint or "")
+        return mended(repair if is_left_fenced else finding.hint)
 
     return [replace(finding, hint=hint(finding)) for finding in found]
 

@@ -99,10 +99,17 @@ def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
     interrupt_and_recover(shared, haop, command, at, number=number)
 
 
-def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(shared, haop):
-    primary = support.primary_of(shared)
+@pytest.mark.parametrize("standby_rejoins", [False, True])
+def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(shared, haop, standby_rejoins):
+    primary, standby = support.primary_of(shared), support.standby_of(shared)
+
+    def rejoin():
+        if standby_rejoins:
+            assert haop("-C", str(shared.project.root), "rejoin", standby, "--yes").code == 0
+
     support.run_shell_on_node(shared, primary, 'touch "$PGDATA/of-the-old-data"')
-    interrupt_and_recover(shared, haop, RESTORE, "before haop.engines.streaming.promotions.Promotions.settle")
+    at = "before haop.engines.streaming.promotions.Promotions.settle"
+    assert interrupt_and_recover(shared, haop, RESTORE, at, meanwhile=rejoin) == ["up"]
     assert not support.streaming(shared).data.has_file(primary, PurePosixPath("of-the-old-data"))
 
 
@@ -126,7 +133,9 @@ def test_up_after_a_restore_interrupted_at_a_random_instant_finds_all_rows(share
     interrupt_and_recover(shared, haop, command, latest, number=number, sooner=instant)
 
 
-def interrupt_and_recover(cluster, haop, command, at, **how):
+def interrupt_and_recover(cluster, haop, command, at, *, meanwhile=lambda: None, **how):
+    """Returns the commands to which the hints have led."""
+
     def rows():
         return support.sql(cluster, support.primary_of(cluster), "SELECT id FROM ledger ORDER BY 1", database="shop")
 
@@ -135,7 +144,9 @@ def interrupt_and_recover(cluster, haop, command, at, **how):
     await_archived(cluster)
     before, where = rows(), ("-C", str(cluster.project.root))
     interrupt((*where, *command, "--yes"), at, **how)
-    follow_hints(cluster.project.root)
+    meanwhile()
+    commands = follow_hints(cluster.project.root)
     assert_outcome(when_unlocked(haop, *where, "up", "--yes"), cluster, backup_disk(cluster))
     assert rows() == before
     wait_until(lambda: not restore_leftovers(cluster), deadline=30, pause=0.5, waiting_for="the copy to be gone")
+    return commands

@@ -85,6 +85,7 @@ def test_hints_name_only_commands_that_are_allowed(project, first, second):
     [
         ("drill", "db1", "haop rejoin db1", "repair the cluster: haop drill heal"),
         ("switchover", "db1", "haop rejoin db1", "repair the cluster: haop up"),
+        ("restore", "db2", "haop rejoin db2", "complete it: haop up"),
         ("drill", "db1", "haop rebuild db1", "haop rebuild db1"),
         ("drill", "db2", "haop rejoin db2", "haop rejoin db2"),
     ],
