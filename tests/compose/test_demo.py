@@ -38,7 +38,8 @@ def test_demo_is_built_from_the_shipped_sources(shop: Cluster, browser: Browser)
     health = browser.get("/api/health/").json
     assert (health["status"], health["redis"]) == ("healthy", "connected")
     assert {server["name"] for server in health["details"]["servers"]} == {"db1", "db2"}
-    assert not render.compare(shop.project, shop.stack()).stale, "what was built is what haop renders"
+    placed = stacks.loaded(shop.project.root)  # `up` has recorded this machine's cgroup driver
+    assert not render.compare(placed.project, placed.stack()).stale, "what was built is what haop renders"
     assert shop.secrets.database_password not in "".join(stacks.inspect(shop, "web")["Config"]["Env"])
     assert browser.get("/report/").status == 200
     wait_until(
