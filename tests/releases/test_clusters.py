@@ -152,7 +152,8 @@ def test_lost_folder_of_containers_without_an_applied_copy_is_reported():
         old.run(project, "guard", "stop", "--yes")
         kept = (state := project / ".haop").rename(project.with_name("kept"))
         try:
-            assert "folder-lost" in {each["code"] for each in CURRENT.json(project, "status", code=3)["findings"]}
+            status = CURRENT.json(project, "status", code=4)  # without the CA, haop reaches no node
+            assert "folder-lost" in {each["code"] for each in status["findings"]}
             assert f"their files in {state} are gone" in CURRENT.run(project, "up", code=2).err
             assert "has no certificate authority, but " in CURRENT.run(project, "render", code=2).err
             assert not (state / "tls").exists()
