@@ -44,6 +44,9 @@ class Reporter:
             elif service not in self.outputs or time.monotonic() - self.executed_at[service] >= COMMAND_SECONDS:
                 self.outputs[service] = {name: execute(running[service], argv) for name, argv in commands.items()}
                 self.executed_at[service] = time.monotonic()
+            else:  # a check that failed during a failover must not count for longer than the failover
+                failed = [name for name, output in self.outputs[service].items() if output is None]
+                self.outputs[service] |= {name: execute(running[service], commands[name]) for name in failed}
         return {
             "host": self.settings["host"],
             "at": time.time(),

@@ -26,6 +26,7 @@ from tests.monitoring.receiver import Receiver
 pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
 
 PRIMARY, STANDBY = 5450, 5451
+END = "(solved|writes are not restored; ended): "
 
 
 @pytest.fixture(scope="module")
@@ -204,9 +205,7 @@ def test_sender_that_was_cut_off_is_reported_and_sends_no_old_news(site):
     receiver.messages.clear()
 
     def silent():
-        return [
-            title for title in receiver.titles() if re.search(r": (solved: )?the host \w+ .* does not answer", title)
-        ]
+        return [each for each in receiver.titles() if re.search(r": the host \w+ .* does not answer", each)]
 
     title = f"the host {machine.name} ({machine.address}) does not answer"
     with dropping(machine, "input", 'iifname "eth0"'):
@@ -214,7 +213,11 @@ def test_sender_that_was_cut_off_is_reported_and_sends_no_old_news(site):
         time.sleep(30)  # the host that is cut off finds the two others silent
     wait_until(lambda: len(silent()) > 1, deadline=120, pause=0.5, waiting_for="the recovery")
     site.await_health(180)
-    assert silent() == [f"{site.name}: {title}", f"{site.name}: solved: {title}"], receiver.messages
+    # The host answers some seconds before its endpoint does, so its own end need not say that writes work.
+    begun, ended = silent()
+    assert begun == f"{site.name}: {title}"
+    assert re.fullmatch(f"{site.name}: {END}{re.escape(title)}", ended)
+    wait_until(lambda: ": solved: " in receiver.titles()[-1], deadline=60, waiting_for="a last message of recovery")
 
 
 def test_cluster_is_restored_from_a_host_without_a_node(site):

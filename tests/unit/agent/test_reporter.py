@@ -127,3 +127,13 @@ def test_errors_of_writes_on_a_standby_are_reported_without_their_statements(rep
 def test_of_many_errors_the_first_and_the_last_are_reported(report, count, kept):
     lines = [log_line(f"ERROR:  number {number}") for number in range(count)]
     assert report(db1=FakeContainer(lines=lines))["read_only_errors"] == {"db1": [lines[each] for each in kept]}
+
+
+def test_failed_command_is_repeated_for_the_next_report(report, clock):
+    """Else an endpoint would count as broken for half a minute after each failover."""
+    container = FakeContainer()
+    container.result = (1, b"")
+    assert report(db1=container)["outputs"] == {"db1": {"disk": None}}
+    container.result = (0, b"fine")
+    clock.now += reporter.INTERVAL_SECONDS
+    assert report(db1=container)["outputs"] == {"db1": {"disk": "fine"}}
