@@ -72,8 +72,8 @@ def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> li
 
     def hint(finding: Finding) -> str | None:
         repair = repairs.get(finding.node) or repairs.get(None)  # without a node: of the whole cluster
-        is_left_fenced = repair and finding.code == "fenced" and "haop rejoin" in (finding.hint or "")
-        return mended(repair if is_left_fenced else finding.hint)
+        needs_rejoin = finding.code == "fenced" and f"haop rejoin {finding.node}" in (finding.hint or "")
+        return mended(repair if repair and needs_rejoin else finding.hint)
 
     return [replace(finding, hint=hint(finding)) for finding in found]
 
