@@ -166,19 +166,17 @@ def test_edits_after_a_declined_move_take_effect_before_writes_stop(haop, folder
         raise Refused("no")
 
     require_compose()
-    endpoint = support.endpoint_table("compose")
-    with protected(folder, endpoint) as old, move_target(old, folder / "new") as target:
+    with protected(folder, support.endpoint_table("compose")) as old, move_target(old, folder / "new") as target:
         services.prepare(target, support.Quiet())
         with pytest.raises(Refused, match=r"^no$"):
             hand_over.move(old, target, support.Quiet(), decline)
         config, port = target.project.root / "haop.toml", target.project.spec.nodes[0].port
-        text = (
-            config.read_text().replace(f"port = {port}\n", f"port = {support.free_ports(1, 11000, 250)}\n") + endpoint
-        )
+        text = config.read_text().replace(f"port = {port}\n", f"port = {support.free_ports(1, 11000, 250)}\n")
         for name, code in (("shared_bufers", 2), ("shared_buffers", 0)):
             config.write_text(config_file.with_key(text, "postgres.parameters", name, "64MB"))
             done = haop("-C", "old", "move", "new", "--yes")
             assert (done.code, "restart db" in done.err) == (code, False), done.err + done.out
+            assert ("shared_bufers" in done.err) == (name == "shared_bufers"), done.err
         address = haop("-C", "new", "dsn", "--route", "endpoint", "--show-password").out.strip()
         with connect(address) as link:
             assert link.execute("SHOW shared_buffers").fetchone() == ("64MB",)
