@@ -114,8 +114,9 @@ class Host:
         run(("ip", "neigh", "flush", "to", self.address))  # the ARP cache still has the address as unreachable
 
     def _answers(self) -> bool:
-        done = subprocess.run(("docker", "-H", self.engine, "info"), check=False, capture_output=True)
-        return done.returncode == 0
+        """Until the host has mounted its own /run, this machine's engine answers at that socket."""
+        argv = ("docker", "-H", self.engine, "info", "--format", "{{.Name}}")
+        return subprocess.run(argv, check=False, capture_output=True, text=True).stdout.strip() == self.name
 
     def power_off(self) -> None:
         """Kill all processes of the host at once."""
