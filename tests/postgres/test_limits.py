@@ -50,7 +50,7 @@ def test_a_disk_that_fills_is_found_with_the_time_left(shop):
             replace(last, at=last.at - 60 * n, disks={"db1": replace(disk, free_bytes=disk.free_bytes + n * MB)})
             for n in reversed(range(16))
         )
-        file = shop.project.state / "trends.json"
+        file = shop.project.records / "trends.json"
         file.write_text(planted := json.dumps([*map(asdict, earlier)]))
         assessment = status.observe(shop)
         (short,) = (
