@@ -202,7 +202,10 @@ def _description(alert: Alert) -> str:
     if alert is FAILOVER:
         return "Run haop events for the cause, and haop status to see whether the old primary streams again."
     if alert is GUARD_ABSENT:
-        return "Run haop up. On one machine there is no automatic failover until then; .haop/guard/log has the reason."
+        return (
+            "Run haop up. On one machine there is no automatic failover until then. "
+            "The guard's log has the reason: haop logs --node guard, or for a process .haop/guard/log."
+        )
     if alert is OTHER:
         return "Run haop doctor: it prints the problem and its remedy. Background: haop explain {{ $labels.code }}"
     return f"Run haop status: it prints the problem and its remedy. Background: haop explain {alert.name}"

@@ -59,6 +59,7 @@ WITH_JSON = [" ".join(words) for words, each in commands() if any("--json" in op
         ("drill list -v", "haop -v drill list"),
         ("drill kill", "haop drill run NAME"),
         ("guard start", "haop up"),
+        ("guard logs", "haop logs --node guard"),
         ("psql -h localhost -c SELECT", "haop psql NODE"),
         ("psql -p5432", "haop psql NODE"),
         ("psql --nonsense", "haop psql '-?'"),
