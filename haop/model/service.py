@@ -175,7 +175,7 @@ class LogLine:
     message: str
     code: str | None = None  # SQLSTATE of an error
     client: str | None = None  # application_name of the session
-    is_decision: bool = False  # written by the node script, not by the server
+    is_decision: bool = False  # written by haop or its node script, not by the server
 
 
 @dataclass(frozen=True, slots=True)

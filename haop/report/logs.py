@@ -41,10 +41,17 @@ def entry(line: LogLine, redactor: Redactor, *, of_node: bool) -> str:
     if of_node:
         kept = [*_of_node(line, first, more, redactor)]
     else:
+        if line.is_decision:
+            more = [text for text in more if not continues_message(text)]
         kept = [redactor.text(text) for text in (first, *more[:30]) if not text.startswith("\t")]
     code = f" {line.code}{_condition(line.code)}" if line.code else ""
     client = f" ({redactor.text(line.client)})" if line.client else ""
     return f"{line.at.isoformat(timespec='milliseconds')} {line.level.upper()}{code}{client}: " + "\n    ".join(kept)
+
+
+def continues_message(text: str) -> bool:
+    """Whether a line in the log of haop's own process may be the rest of a quoted message, such as a row's value."""
+    return not (text[:4].isdecimal() or text.startswith(("Traceback", '  File "')))
 
 
 def _of_node(line: LogLine, first: str, more: list[str], redactor: Redactor) -> Iterator[str]:

@@ -189,7 +189,7 @@ class _Sources:
     def _guard_log(self) -> str:
         with os.fdopen(private_files.regular(self._records / "guard" / "log"), "rb") as file:
             lines = [line.decode(errors="replace") for line in islice(files.newest_first(file), _ENTRIES)]
-        return _lines(self.redactor.text(line) for line in reversed(lines) if _is_of_guard(line))
+        return _lines(self.redactor.text(line) for line in reversed(lines) if not logs.continues_message(line))
 
     def _log(self, name: str) -> str:
         places = _required(self._places)
@@ -203,11 +203,6 @@ class _Sources:
             raise HaopError("no log: it has not started, its container was removed, or its host does not answer")
         of_node = name in {node.name for node in places.spec.nodes}
         return _lines(logs.entry(entry, self.redactor, of_node=of_node) for entry in reversed(entries))
-
-
-def _is_of_guard(line: str) -> bool:
-    """Whether a line begins an entry or is a frame of a traceback. Other lines continue a quoted message."""
-    return line[:4].isdecimal() or line.startswith(("Traceback", '  File "'))
 
 
 def _versions() -> str:

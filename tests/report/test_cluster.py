@@ -4,12 +4,13 @@ import json
 import re
 from contextlib import suppress
 from datetime import UTC, datetime
+from pathlib import Path
 
 import psycopg
 import pytest
 
 from haop.errors import HaopError
-from haop.guard import process
+from haop.guard import process, service
 from haop.system.waiting import wait_until
 from tests import support
 from tests.report import forms, leaks, problems, report
@@ -69,8 +70,7 @@ def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime
         assert all(planted in logged() for planted in (f"Key (name)=({ROW})", CARD, TOKEN))
         cluster.project.record("restore", "failed", at=datetime.now(UTC), detail=f"cannot copy {quoted}")
         if runtime != "hosts":
-            with (root / ".haop/guard/log").open("a") as log:
-                log.write(f"2026-01-31 08:00:00.000 db1: cannot connect {quoted}\n{ROW}\n")
+            add_to_guard_log(cluster, f"db1: cannot connect {quoted}\n{ROW}")
 
         files = report(haop, root=root)
         assert leaks(files, secrets) == []
@@ -93,6 +93,21 @@ def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime
         else:
             assert "db1: cannot connect [hidden]" in files["logs/guard.log"]
         assert_reports_of_a_broken_cluster(haop, cluster, primary, secrets)
+
+
+def add_to_guard_log(cluster, message):
+    if not cluster.project.spec.guard_is_service:
+        with process.log(cluster.project).open("a") as log:
+            log.write(f"2026-01-31 08:00:00.000 {message}\n")
+        return
+    pid = cluster.runtime.containers(service.NAME).inspect(service.NAME)["State"]["Pid"]
+    with Path(f"/proc/{pid}/fd/2").open("w") as log:
+        log.write(f"2026-01-31 08:00:00.000 UTC [7] ERROR:  haop: {message}\n")
+    wait_until(
+        lambda: any(message in line.message for line in cluster.runtime.logs([service.NAME])),
+        waiting_for="the entry",
+        deadline=30,
+    )
 
 
 def assert_reports_of_a_broken_cluster(haop, cluster, primary, secrets):

@@ -88,6 +88,8 @@ def test_a_text_keeps_only_what_the_lists_allow(text, kept):
         (['00000 LOG:  parameter "work_mem" changed to "8MB"'], True, "changed to 8MB"),
         (['00000 LOG:  parameter "a.b" changed to "the.window"'], True, "changed to [hidden]"),
         (["LOG:  haop: rewind\npg_rewind: error: no target\nwindow"], True, "\n    pg_rewind: error: no target"),
+        (["ERROR:  haop: cannot connect\nwindow"], False, "haop: cannot connect"),
+        (["ERROR:  haop: failed\nTraceback (most recent call last):\n    window()"], False, "call last):"),
         (["INFO:  patroni: failed: dbname=a password=window"], True, "patroni: failed: dbname=a [hidden]"),
         (["LOG C-0x5: acme/zq7Xk2@127.0.0.1:1 closing because: no such user"], False, "closing because: no such user"),
     ],
