@@ -81,7 +81,7 @@ _HINTS = {
     "drill": {"kill stop pause partition switchover": "a drill by its name: haop drill run NAME; all: haop drill list"},
     "guard": {
         "start up restart": "to start the guard: haop up",
-        "logs log": "its log: haop logs --node guard, or for a process .haop/guard/log; what it did: haop events",
+        "logs log": "its log: haop logs --node guard, or .haop/guard/log if it is no service; its actions: haop events",
         "ps": "haop guard status",
     },
 }

@@ -204,7 +204,7 @@ def _description(alert: Alert) -> str:
     if alert is GUARD_ABSENT:
         return (
             "Run haop up. On one machine there is no automatic failover until then. "
-            "The guard's log has the reason: haop logs --node guard, or for a process .haop/guard/log."
+            "The guard's log has the reason: haop logs --node guard, or .haop/guard/log if it runs as a process."
         )
     if alert is OTHER:
         return "Run haop doctor: it prints the problem and its remedy. Background: haop explain {{ $labels.code }}"

@@ -189,7 +189,7 @@ class _Sources:
     def _guard_log(self) -> str:
         with os.fdopen(private_files.regular(self._records / "guard" / "log"), "rb") as file:
             lines = [line.decode(errors="replace") for line in islice(files.newest_first(file), _ENTRIES)]
-        return _lines(self.redactor.text(line) for line in reversed(lines) if not logs.continues_message(line))
+        return _lines(map(self.redactor.text, logs.own_lines(reversed(lines))))
 
     def _log(self, name: str) -> str:
         places = _required(self._places)

@@ -70,7 +70,7 @@ def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime
         assert all(planted in logged() for planted in (f"Key (name)=({ROW})", CARD, TOKEN))
         cluster.project.record("restore", "failed", at=datetime.now(UTC), detail=f"cannot copy {quoted}")
         if runtime != "hosts":
-            add_to_guard_log(cluster, f"db1: cannot connect {quoted}\n{ROW}")
+            add_to_guard_log(cluster, f"db1: cannot connect {quoted}\n{ROW}\n{CARD}")
 
         files = report(haop, root=root)
         assert leaks(files, secrets) == []

@@ -5,6 +5,7 @@ import threading
 
 import pytest
 
+from haop.model.config.hosts import WATCHER
 from haop.postgres import log
 from haop.report import logs, parts
 from haop.report.redaction import Redactor
@@ -88,8 +89,6 @@ def test_a_text_keeps_only_what_the_lists_allow(text, kept):
         (['00000 LOG:  parameter "work_mem" changed to "8MB"'], True, "changed to 8MB"),
         (['00000 LOG:  parameter "a.b" changed to "the.window"'], True, "changed to [hidden]"),
         (["LOG:  haop: rewind\npg_rewind: error: no target\nwindow"], True, "\n    pg_rewind: error: no target"),
-        (["ERROR:  haop: cannot connect\nwindow"], False, "haop: cannot connect"),
-        (["ERROR:  haop: failed\nTraceback (most recent call last):\n    window()"], False, "call last):"),
         (["INFO:  patroni: failed: dbname=a password=window"], True, "patroni: failed: dbname=a [hidden]"),
         (["LOG C-0x5: acme/zq7Xk2@127.0.0.1:1 closing because: no such user"], False, "closing because: no such user"),
     ],
@@ -100,6 +99,25 @@ def test_a_log_entry_keeps_only_what_is_about_the_server(lines, of_node, kept):
     assert text.endswith(kept)
     assert "window" not in text
     assert "zq7" not in text
+
+
+TRACEBACK = 'Traceback (most recent call last):\n  File "x.py", line 1\n    window()\nValueError: bad "a\n4111 window"'
+
+
+@pytest.mark.parametrize(
+    ("service", "output", "kept"),
+    [
+        ("guard", "{at} ERROR:  haop: cannot connect\nwindow\n4111 1111", "haop: cannot connect"),
+        ("link", "{at} ERROR:  haop: cannot connect\nwindow", "haop: cannot connect"),
+        (f"{WATCHER}h1", f"{{at}} ERROR:  haop: failed\n{TRACEBACK}", "line 1\n    ValueError"),
+        ("guard", TRACEBACK, "line 1\n    ValueError"),
+        ("backup", "{at} LOG:  haop: receive WAL\npg_receivewal: error: no slot", "pg_receivewal: error: no slot"),
+    ],
+)
+def test_the_log_of_a_service_keeps_its_errors_without_the_rest_of_a_quoted_message(service, output, kept):
+    (entry,) = log.parse(output.format(at="2026-01-31 08:00:00.000 UTC [7]").split("\n"), service)
+    text = logs.entry(entry, REDACTOR, of_node=False)
+    assert (text.endswith(kept), "window" in text, "4111" in text) == (True, False, False), text
 
 
 @pytest.mark.usefixtures("no_docker")
