@@ -25,7 +25,7 @@ _FEATURES = {
 }
 # Likewise. A test that names no runtime counts for the first of its deployments.
 _DEPLOYMENTS = {
-    ("hosts",): r"hosts|patroni|etcd|agent/",
+    ("hosts",): r"hosts|patroni|etcd|agent/|lost_machines",
     ("compose", "hosts"): r"^compose/|haop/docker/",
     ("compose",): r"(haop|templates|tests|runtimes)/(compose|adoption|applications|journeys|follow)/",
     ("local",): r"runtimes/local/",
@@ -39,6 +39,8 @@ def of_case(case):
     """
     >>> of_case("tests/hosts/test_backups.py::test_a"), of_case("tests/postgres/test_rejoin.py::test_b[compose-0]")
     (('backup', 'hosts'), ('failover', 'compose'))
+    >>> of_case("tests/journeys/test_lost_machines.py::test_c")
+    ('adoption', 'hosts')
     """
     path = module(case)
     return _first(_FEATURES, path), runtime(case) or _first(_DEPLOYMENTS, path)[0]
