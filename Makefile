@@ -27,14 +27,20 @@ test: $(STAMP) ## Those tests, and one on real servers for each promise of the R
 	$(PYTEST) --numprocesses 3 --tier quick --tier local
 
 # Both go on where they were interrupted; PIECE=tests/backup runs a part.
+# Both begin with the tests that fill two cores by themselves. Exit code 5 says that none of those is left.
+MATRIX = HAOP_COVERAGE="$(CURDIR)" $(PYTEST) --tier matrix --resume matrix.jsonl $(PIECE)
+SOAK = HAOP_SOAK=1 $(PYTEST) --tier soak --resume soak-tests.jsonl --timeout 4000 $(PIECE)
+
 matrix: $(STAMP) ## Every test, on each runtime and version where the code differs; measures coverage
 	cp tests/tiers/a0_coverage.pth .venv/lib/python3*/site-packages/
-	HAOP_COVERAGE="$(CURDIR)" $(PYTEST) --numprocesses 3 --tier matrix --resume matrix.jsonl $(PIECE)
+	$(MATRIX) -m alone || [ $$? = 5 ]
+	$(MATRIX) --numprocesses 3
 	$(BIN)/coverage combine --quiet --append
 	$(BIN)/coverage report
 
 soak: $(STAMP) ## What the matrix leaves out, repeated tests at full count, and the next HAOP_SOAK_HISTORIES=50 random histories
-	HAOP_SOAK=1 $(PYTEST) --numprocesses 2 --resume soak-tests.jsonl --timeout 4000 --tier soak $(PIECE)
+	$(SOAK) -m alone || [ $$? = 5 ]
+	$(SOAK) --numprocesses 2
 
 lint: $(STAMP) ## ruff, mypy, import-linter, shellcheck, hadolint
 	$(BIN)/ruff format --check .

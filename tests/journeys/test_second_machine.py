@@ -19,7 +19,7 @@ from tests.journeys.owner import Shell
 from tests.journeys.site import ALERT_SECONDS, COMPOSE_FILE, OLD, adopt, site_of, sql
 from tests.journeys.test_without_haop import IMAGE
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.alone, pytest.mark.matrix_only, pytest.mark.timeout(2400)]
 
 
 @pytest.fixture

@@ -43,7 +43,7 @@ class Journal:
             file.write(json.dumps(entry) + "\n")
 
     def pytest_sessionfinish(self, session, exitstatus):
-        if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.passed():
+        if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.passed() and not session.config.option.markexpr:
             print(f"\nnothing is left to run on this code; to begin again, delete {self._path}")
             session.exitstatus = pytest.ExitCode.OK
 

@@ -203,6 +203,7 @@ def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
     (tmp_path / "fixed").touch()
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, ["rest"])
     assert run_pytest(tmp_path, "--resume=results.jsonl") == (0, [])
+    assert run_pytest(tmp_path, "--resume=results.jsonl", "-m", "alone") == (5, []), "a part cannot say that all passed"
 
 
 def test_only_what_a_dead_run_has_left_is_removed(tmp_path):
