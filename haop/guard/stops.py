@@ -101,17 +101,21 @@ class Stops:
             self._started_at = math.inf
             return False
         if (now := time.monotonic()) - self._checked_at > _CHECK_SECONDS:
-            self._checked_at = now
             with suppress(HaopError), guard_hold.guard_may_act(self._cluster.project) as allowed:
                 if allowed and self._have_started(now):
                     _LOG.info("the nodes were started again: the guard watches")
                     self._is_unrecorded = False
                     if self.is_recorded():
                         guard_hold.resume(self._cluster.project)
+            self._checked_at = time.monotonic()  # a busy Docker takes seconds, and commands wait for the lock
         return True
 
     def _have_started(self, now: float) -> bool:
-        states = {name: self._cluster.runtime.state(name) for name in self._nodes}
+        runtime = self._cluster.runtime
+        containers = filter(None, (runtime.containers(name).inspect(name) for name in self._nodes))
+        any_runs = any(each["State"]["Running"] for each in containers)
+        # The state of a stopped node is read from its volume, which is slow.
+        states = {name: runtime.state(name) for name in self._nodes} if any_runs else {}
         running = {name for name, found in states.items() if found.state in _ALIVE}
         if not running or running & self._requested.copy().keys():
             self._started_at = math.inf

@@ -1,0 +1,48 @@
+"""While the stack is stopped, the guard watches for its start, and leaves the lock to those who want to start it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from haop.guard import stops
+from haop.model.service import ServiceState, State
+from haop.project import guard_hold
+
+
+class SlowDocker:
+    """The state of a node takes two seconds, as on a busy machine: that of a stopped one is read from its volume."""
+
+    def __init__(self):
+        self.now, self.running, self.states_read = 100.0, set(), 0
+
+    def containers(self, _name):
+        return SimpleNamespace(inspect=lambda name: {"State": {"Running": name in self.running}})
+
+    def state(self, name):
+        self.now, self.states_read = self.now + 2, self.states_read + 1
+        return ServiceState(State.RUNNING if name in self.running else State.STOPPED)
+
+
+@pytest.fixture
+def stopped(tmp_path, monkeypatch):
+    docker, nodes = SlowDocker(), [SimpleNamespace(name=name) for name in ("db1", "db2")]
+    project = SimpleNamespace(records=tmp_path / ".haop", spec=SimpleNamespace(nodes=nodes))
+    guard_hold.prepare(project)
+    guard_hold.pause(project, None, guard_hold.STOPPED)
+    monkeypatch.setattr(stops, "time", SimpleNamespace(monotonic=lambda: docker.now))
+    return stops.Stops(SimpleNamespace(project=project, runtime=docker)), docker
+
+
+def test_no_volume_is_read_while_no_node_runs(stopped):
+    watcher, docker = stopped
+    assert (watcher.is_stopped(), docker.states_read) == (True, 0)
+
+
+def test_the_lock_stays_free_for_a_second_after_a_slow_check(stopped):
+    watcher, docker = stopped
+    docker.running = {"db1"}
+    assert (watcher.is_stopped(), docker.states_read) == (True, 2)
+    docker.running, docker.now = {"db1", "db2"}, docker.now + 0.9
+    assert (watcher.is_stopped(), docker.states_read, watcher.is_recorded()) == (True, 2, True)
+    docker.now += 0.2
+    assert (watcher.is_stopped(), docker.states_read, watcher.is_recorded()) == (True, 4, False)
