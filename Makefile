@@ -27,7 +27,7 @@ test: $(STAMP) ## Those tests, and one on real servers for each promise of the R
 	$(PYTEST) --numprocesses 3 --tier quick --tier local
 
 # Both go on where they were interrupted; PIECE=tests/backup runs a part.
-# Both begin with the tests that fill two cores by themselves. Exit code 5 says that none of those is left.
+# Both begin with the tests that fill two cores by themselves. Exit code 5 says that none of those is to run.
 MATRIX = HAOP_COVERAGE="$(CURDIR)" $(PYTEST) --tier matrix --resume matrix.jsonl $(PIECE)
 SOAK = HAOP_SOAK=1 $(PYTEST) --tier soak --resume soak-tests.jsonl --timeout 4000 $(PIECE)
 

@@ -59,6 +59,7 @@ _UNDECIDED_SECONDS = 0.05
 _ACTION_SECONDS = 3600.0  # salvage may replay gigabytes
 _CONFIGURATION_SECONDS = 10.0
 _PASSWORD_SECONDS = 2.0
+_TURN_SECONDS, _FREE_SECONDS = 5.0, 0.2  # after actions for so long, the lock is left free for so long
 
 
 class Guard:
@@ -81,6 +82,7 @@ class Guard:
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
         self._position: WalPosition | None = None  # of the primary, as far as this guard and earlier ones know
         self._status_at = self._checked_at = 0.0
+        self._acting_since = self._acted_at = -math.inf
         self._project_seen_at = time.monotonic()
         self._drill: str | None = None  # the drill in progress, if any
         self._stops = Stops(cluster) if cluster.deployment.in_containers else None
@@ -334,6 +336,8 @@ class Guard:
 
     def _attempt(self, what: str, action: Callable[[], None], node: str | None = None) -> None:
         """Run an action, unless a command is running. An error is reported, not raised."""
+        if (now := time.monotonic()) - self._acted_at > _FREE_SECONDS:
+            self._acting_since = now
         try:
             with guard_hold.guard_may_act(self._cluster.project) as allowed:
                 # The stack may have been stopped since the decision.
@@ -348,6 +352,10 @@ class Guard:
             self._actions.report_problem(what, error, node)
         else:
             self._actions.clear_problem(what, node)
+        finally:
+            self._acted_at = time.monotonic()
+            if self._acted_at - self._acting_since > _TURN_SECONDS:
+                time.sleep(_FREE_SECONDS)  # a command polls the lock, and would miss the instant between two actions
 
     def _inspect_nodes(self, *, force: bool = False) -> None:
         """Inspect nodes through the runtime: often if they do not answer, rarely if they do."""

@@ -101,6 +101,7 @@ class Stops:
             self._started_at = math.inf
             return False
         if (now := time.monotonic()) - self._checked_at > _CHECK_SECONDS:
+            self._checked_at = now  # in case of an error
             with suppress(HaopError), guard_hold.guard_may_act(self._cluster.project) as allowed:
                 if allowed and self._have_started(now):
                     _LOG.info("the nodes were started again: the guard watches")

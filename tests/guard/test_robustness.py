@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard import process
 from haop.guard.actions import Actions
-from haop.guard.decide import Decision, FailOver, decide
+from haop.guard.decide import CleanUp, Decision, FailOver, decide
 from haop.guard.loop import Guard
 from haop.guard.observations import Answer, Inspection
 from haop.guard.probes import ProbeConnection, Probes, try_connect
@@ -121,6 +122,24 @@ def test_no_failover_on_stale_observations(shop: Cluster, monkeypatch: pytest.Mo
         assert support.primary_of(shop) == old
         assert not shop.runtime.state(old).fenced
     assert "no answer for 30 s" in events(shop, "guard failover")[-1]
+
+
+@only_local  # the loop is the same on both runtimes
+def test_actions_without_end_leave_the_lock_to_a_waiting_command(shop, monkeypatch):
+    again, actions = CleanUp(support.primary_of(shop), 1), []
+
+    def clean_up(*_):
+        begun = time.monotonic()
+        time.sleep(0.3)
+        actions.append((begun, time.monotonic()))
+
+    monkeypatch.setattr("haop.guard.loop._TURN_SECONDS", 0.5)
+    monkeypatch.setattr("haop.guard.loop.decide", lambda *_: again)
+    monkeypatch.setattr(Actions, "clean_up", clean_up)
+    with guard_in_process(Cluster.of(shop.project)):
+        wait_until(lambda: len(actions) > 6, deadline=60, waiting_for="the actions")
+    gaps = [begun - ended for (_, ended), (begun, _) in pairwise(actions)]
+    assert all(max(pair) >= 0.2 for pair in pairwise(gaps)), gaps
 
 
 @only_local  # the lock and the process are the same on both runtimes
