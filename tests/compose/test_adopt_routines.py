@@ -91,6 +91,7 @@ def test_cold_copies_are_complete_and_can_be_put_back(haop, folder):
         assert (done := stack.adopt(haop, "--stop-with-stack", "--backup", "backups")).code == 0, done
         assert "docker.sock" not in docker("inspect", f"{stack.name}-db-1")
 
+        succeed(haop, "backup")  # else the failover may end the first one, and the next comes after ten minutes
         fail_over(stack)
         stack.sql("INSERT INTO orders SELECT generate_series(1, 1000)")
         stack.compose("down")
