@@ -51,6 +51,17 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     os.environ[TIME_SCALE] = "1" if as_shipped else "0.25"
 
 
+@pytest.hookimpl(trylast=True)  # after the fixtures have ended
+def pytest_runtest_teardown(item: pytest.Item) -> None:
+    """Close the Docker clients that only a reference cycle holds.
+
+    haop's commands defer garbage collection, also when a test calls them in this process. It would then gather
+    sockets from test to test, and `select` refuses a file descriptor above 1023.
+    """
+    if not item.get_closest_marker("quick"):
+        gc.collect()
+
+
 def pytest_collection_finish() -> None:
     """Exclude the collected tests and the imported modules from garbage collection."""
     gc.freeze()
