@@ -36,6 +36,7 @@ def three_hosts(folder):
         )
 
 
+@pytest.mark.alone
 @pytest.mark.matrix_only
 def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
     """Prints the times; benchmarks, not tests, judge them."""
