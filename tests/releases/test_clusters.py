@@ -24,13 +24,16 @@ from tests.monitoring.receiver import Receiver
 from tests.releases.versions import (
     CURRENT,
     FIRST,
+    LAST,
     LATER,
     RELEASES,
     SECOND,
+    THIRD,
     Version,
     append,
     baseline_exit_code,
     baseline_findings,
+    cases,
     project_of,
     released,
     start,
@@ -119,7 +122,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
             assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
-        if runtime == "compose":
+        if runtime == "compose" and commit in {FIRST, SECOND, THIRD}:
             move_to_applied_copy(project, commit)
         if commit == FIRST:
             (repository := project.with_name("backups")).mkdir()
@@ -139,15 +142,14 @@ def operate_and_restore(commit: str, runtime: str) -> None:
 
 
 @pytest.mark.differs("compose")  # each release has left other containers and volumes
-@pytest.mark.parametrize("commit", RELEASES)
-@pytest.mark.core
+@pytest.mark.parametrize("commit", cases(pytest.mark.core, FIRST, SECOND, LAST))
 def test_a_running_cluster_is_operated_and_restored(commit, runtime):
     operate_and_restore(commit, runtime)
 
 
 def test_lost_folder_of_containers_without_an_applied_copy_is_reported():
     require_compose()
-    with released([*RELEASES][-1]) as old, project_of(old, "compose") as project:
+    with released(THIRD) as old, project_of(old, "compose") as project:
         start(old, project)
         old.run(project, "guard", "stop", "--yes")
         kept = (state := project / ".haop").rename(project.with_name("kept"))
@@ -171,9 +173,9 @@ def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
 
 
 @pytest.mark.matrix_only
-def test_endpoint_over_hosts_of_the_last_release_works_until_it_is_replaced():
+def test_endpoint_over_hosts_of_an_earlier_release_works_until_it_is_replaced():
     require_compose()
-    with released([*RELEASES][-1]) as old, project_of(old, "hosts") as project, Receiver().running() as receiver:
+    with released(THIRD) as old, project_of(old, "hosts") as project, Receiver().running() as receiver:
         append(project / "haop.toml", f"[endpoint]\nport = {(port := support.free_ports(2))}\n[notify]")
         append(project / ".env", f"NOTIFY_URLS={receiver.url}")
         start(old, project)

@@ -8,11 +8,10 @@ import pytest
 from haop import __version__
 from haop.model.config.sections import FORMER_EVENTS
 from tests.releases import golden
-from tests.releases.versions import CHECKOUT, CURRENT, RELEASES, released
-
-pytestmark = pytest.mark.quick
+from tests.releases.versions import CHECKOUT, CURRENT, FIRST, LAST, RELEASES, cases, released
 
 
+@pytest.mark.quick
 def test_every_golden_name_exists_and_every_name_is_golden(folder):
     found = CURRENT.script("names.py", cwd=folder)
     gone = [f"{kind}: {name}" for kind in golden.KINDS for name in sorted(golden.read(kind) - {*found[kind]})]
@@ -21,7 +20,7 @@ def test_every_golden_name_exists_and_every_name_is_golden(folder):
     assert not new, "To make these public for ever: python -m tests.releases.golden"
 
 
-@pytest.mark.parametrize("commit", RELEASES)
+@pytest.mark.parametrize("commit", cases(pytest.mark.quick, FIRST, LAST))
 def test_the_golden_files_have_every_name_of_a_release(commit, folder):
     """Deleting a line of a golden file is no way around the other test."""
     with released(commit) as release:
@@ -31,6 +30,7 @@ def test_the_golden_files_have_every_name_of_a_release(commit, folder):
     assert not [f"{kind}: {name}" for kind in found for name in sorted({*found[kind]} - golden.read(kind))]
 
 
+@pytest.mark.quick
 def test_every_documented_finding_is_golden():
     """A code that names.py does not see would not be protected."""
     documented = re.findall(r"(?m)^### ([a-z][a-z0-9_-]*)$", (CHECKOUT / "docs/troubleshooting.md").read_text())
@@ -39,10 +39,12 @@ def test_every_documented_finding_is_golden():
     assert not {*documented} - golden.read("findings") - checks
 
 
+@pytest.mark.quick
 def test_the_bill_of_materials_names_this_version():
     assert json.loads((CHECKOUT / "sbom.cdx.json").read_text())["metadata"]["component"]["version"] == __version__
 
 
+@pytest.mark.quick
 def test_former_event_names_setting_renames_events(folder, haop):
     (folder / "haop.toml").write_text("""
         cluster = {name = "shop", postgres = 17}
