@@ -69,6 +69,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
     Raises:
         Refused: another haop command, or the guard, is changing the cluster.
     """
+    from haop.cli.copies import require_own_folder
     from haop.cluster import Cluster
     from haop.project import guard_hold, locks, unfinished
 
@@ -102,6 +103,7 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
             except DeadlineExceeded as error:
                 raise Refused(error.message, hint=error.hint) from error
     cluster = Cluster.of(project)
+    require_own_folder(cluster, _command(ctx), ctx.params)
     if changing:
         ctx.with_resource(cluster.engine.cluster_lock(changing))
     return cluster

@@ -442,6 +442,22 @@ def load(start: Path) -> Project:
     return _in_its_role(Project(root, _spec(root / CONFIG, document, placement), home, placement))
 
 
+def peek(root: Path) -> Project | None:
+    """The project in exactly this folder, with what it runs; None if there is none. Only to compare: it is not trusted.
+
+    Raises:
+        BadConfiguration: its `haop.toml` is not valid.
+        OSError: the folder cannot be read.
+    """
+    if not _is_project(root):
+        return None
+    home = _home(root)
+    applied = _records(root, home) / _APPLIED_CONFIGURATION / CONFIG
+    path = applied if applied.exists() else root / CONFIG
+    spec = _spec(path, _document(path))
+    return Project(root, spec, home if spec.deployment is COMPOSE else None)
+
+
 def former_name(former: str, name: str) -> Refused:
     """The refusal of a cluster whose name was changed."""
     return Refused(

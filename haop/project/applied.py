@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TypeAlias
 
-from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, placement, records
+from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, own_folder, placement, records
 from haop.system import package, state_file
 
 Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
@@ -120,6 +120,7 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
 
 def delete(project: Project) -> None:
     """Delete the applied copy of a cluster whose data are deleted. Its records go back into `.haop`."""
+    own_folder.remember(project, None)
     if project.records != project.state:
         records.dissolve(project.records, project.state)
     shutil.rmtree(project.state / records.APPLIED, ignore_errors=True)

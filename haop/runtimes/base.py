@@ -207,6 +207,10 @@ class Runtime(Protocol):
         """The files of the project's folder as `haop up` has last applied them, by their paths; none if unknown."""
         return {}
 
+    def origins(self) -> Sequence[Path]:
+        """The project folders from which the services were created or started, the earliest first, as far as known."""
+        return ()
+
     def first_in_hba(self, line: str) -> AbstractContextManager[bool]:
         """Let running nodes use this rule before those of `pg_hba.conf` while the context is open, if they can."""
         return nullcontext(enter_result=False)

@@ -12,6 +12,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, haop_subprocess, try_docker
+from tests.copies import assert_refused, copy_of
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.releases.versions import released
 
@@ -339,6 +340,8 @@ def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder
 def test_stack_that_the_last_release_adopted_gets_the_same_protection(haop, folder):
     with released("4fa7e4e") as release, Stack(folder, 17, *POSTGRES).running() as stack:
         release.run(folder, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
+        with support.folder() as elsewhere:
+            assert_refused(copy_of(folder, elsewhere / "staging"), stack.project, "adopt --afresh --yes")
         succeed(haop, "up", "--yes")
         succeed(haop, "status")
         assert stack.await_sql(ROWS) == "1000"

@@ -11,6 +11,7 @@ from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
+from tests.copies import assert_refused, copy_of
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.support import Quiet
 
@@ -93,12 +94,37 @@ def test_a_copy_of_the_folder_with_another_name_or_a_typo_deletes_nothing(shop, 
     text = (copy / "haop.toml").read_text()
     for config, words in (
         (text.replace(f'"{shop.project.spec.name}"', '"staging"'), "former name"),
-        ("[", "only with"),
+        ("[", "is a copy of"),
     ):
         (copy / "haop.toml").write_text(config)
         done = haop("-C", "copy", "down", "--volumes", "--yes")
         assert (done.code, words in done.err) == (2, True), done
     assert (stacks.start_times(shop), shop.project.applied.is_dir()) == (started, True)
+
+
+@pytest.mark.parametrize("made", ["copied", "checked out", "copied from an earlier release"])
+def test_up_in_another_folder_works_but_only_the_own_folder_may_delete(shop, haop, folder, made):
+    root, harmless = shop.project.root, ("salvage", "remove", "--older", "100d", "--yes")
+    if made == "copied from an earlier release":
+        for place in (shop.project.state, shop.project.records):
+            (place / "folder.json").unlink()
+    copy = copy_of(root, folder / "copy")
+    if made == "checked out":
+        shutil.rmtree(copy / ".haop")
+        shutil.rmtree(copy / "stack")
+    for command in ("join", "down", "up --prune --yes"):
+        assert (done := haop("-C", "copy", *command.split())).code == 0, done
+        assert_refused(copy, root, "down --volumes --yes")
+    assert haop("-C", str(root), *harmless).code == 0
+    config = copy / "haop.toml"
+    config.write_text(config.read_text().replace('name = "db2"', 'name = "db3"'))
+    assert_refused(copy, root, "up --prune --yes")
+
+    assert haop("-C", "copy", "join", "--take-over").code == haop("-C", "copy", *harmless).code == 0
+    assert_refused(root, copy, "down --volumes --yes")
+    shutil.rmtree(copy)
+    assert haop("-C", str(root), *harmless).code == haop("-C", str(root), "up", "--yes").code == 0
+    assert support.sql(shop, support.primary_of(shop), "SELECT count(*) FROM kept", database="shop") == [(10,)]
 
 
 def test_compose_up_starts_an_empty_cluster_after_compose_has_deleted_the_volumes(folder):

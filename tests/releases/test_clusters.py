@@ -20,6 +20,7 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project
 from tests.compose import stacks
 from tests.conftest import REQUIRED, require_compose
+from tests.copies import assert_refused, copy_of
 from tests.monitoring.receiver import Receiver
 from tests.releases.versions import (
     CURRENT,
@@ -107,6 +108,9 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         if commit != FIRST:
             old.run(project, "restore-point", "twenty")
         trail, history = events(old, project), old.json(project, "drill", "history")
+
+        if runtime != "hosts":
+            assert_refused(copy_of(project), project, "down --volumes --yes")
 
         # The old guard still runs, and stack/ is the old one.
         assert healthy_primary(project, "status", old_guard=runtime != "hosts") == report["new_primary"]
@@ -208,6 +212,8 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         old.run(project, "failover", "--yes")
         write(old, project, 11, 20)
         old.run(project, "down")
+        if commit in (LATER if runtime == "local" else [LAST]):  # the others leave no trace of their folder
+            assert_refused(copy_of(project), project, "restore --latest --yes")
 
         assert healthy_primary(project, "up", "--yes") == "db2"
         assert rows(project) == [*range(1, 21)]

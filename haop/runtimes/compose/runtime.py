@@ -36,7 +36,7 @@ from haop.model.service import (
     ServiceState,
     State,
 )
-from haop.project import Project, applied
+from haop.project import Project, applied, own_folder
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import applied_volume, bundle, preflight, scripts
@@ -195,7 +195,12 @@ class ComposeRuntime(Runtime):
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers, and apply their files."""
-        return self.stack.creator.all(services, self._networks.names, step)
+        outdated = self.stack.creator.all(services, self._networks.names, step)
+        own_folder.claim(self.stack.project)
+        return outdated
+
+    def origins(self) -> Sequence[Path]:
+        return self.stack.creator.origins()
 
     def applied_files(self) -> Mapping[str, bytes]:
         is_ours = self.stack.containers.volume_exists(bundle.PROJECT_VOLUME)

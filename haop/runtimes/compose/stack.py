@@ -181,6 +181,14 @@ class ContainerCreator:
         if found and not (path.exists() and json.loads(path.read_bytes())["id"] == found["Id"]):
             state_file.replace(path, json.dumps(definitions.of(found)), mode=0o600)
 
+    def origins(self) -> list[Path]:
+        """The folders of the containers, the oldest first; then those of the stored definitions, which outlast them."""
+        names = [*(node.name for node in self._spec.nodes), APPLY]
+        found = sorted(filter(None, map(self._containers.inspect, names)), key=lambda each: each["Created"])
+        stored = [json.loads(path.read_bytes()) for path in map(self._definition, names) if path.exists()]
+        found += ({"Config": each["config"]} for each in stored)
+        return [Path(origin) for each in found if (origin := preflight.origin_of(each))]
+
     def _definition(self, name: str) -> Path:
         return self._project.records / "guard" / "containers" / f"{name}.json"
 

@@ -7,6 +7,7 @@ that user's rights there. Files that haop must be able to trust are elsewhere.
 import fcntl
 import logging
 import os
+import re
 import shutil
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -111,6 +112,14 @@ class LocalFolders:
                 file.seek(offset)
                 while chunk := file.read(_CHUNK):
                     yield chunk
+
+    def origin(self, name: str) -> Path | None:
+        """The project folder in which a node last ran, from the command line that PostgreSQL stores with the data."""
+        if not self.home.exists():
+            return None
+        command = os.fsdecode(self.read(name, PurePath("postmaster.opts")) or b"")
+        found = re.search(rf'"-D" "(.+?)/\.haop/local/{name}/data"', command)
+        return Path(found[1]) if found else None
 
     def prepare(self, service: Service) -> None:
         """Create the folders and secrets of a service."""

@@ -1,0 +1,80 @@
+"""Keeps a command in a copy of the project's folder from deleting or replacing the original's data and backups."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from haop.backup.config import Archive
+from haop.cluster import Cluster
+from haop.errors import Refused
+from haop.project import Project, load_applied, own_folder, peek
+
+# The commands that delete or replace data or backups: always, or with one of these parameters.
+DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
+    "adopt": ("afresh", "undo", "use_files", "discard_files"),
+    "backup prune": (),
+    "backup unkeep": (),
+    "down": ("volumes",),
+    "drill failover": (),
+    "drill run": (),
+    "drill suite": (),
+    "follow": (),
+    "move": (),
+    "rebuild": (),
+    "rejoin": (),
+    "restore": (),
+    "salvage remove": (),
+    "up": ("from_backup",),  # and see `_up_destroys`
+    "upgrade": (),  # without options it may resume a major upgrade
+}
+_HARMLESS_WITH = ("dry_run", "check", "serve")
+# These can replace the containers or files that show where a cluster of an earlier release has run from.
+_ERASE_ORIGINS = {"up", "down", "restart", "render", "upgrade"}
+
+
+def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> None:
+    """Raise `Refused` if the command would destroy something of a cluster whose own folder is elsewhere."""
+    project, destroys = cluster.project, _destroys(command, parameters)
+    if project.spec.hosts or not (destroys or command in _ERASE_ORIGINS):
+        return
+    own = own_folder.find(project, _origins(cluster))
+    if own and own != project.root and (destroys or (command == "up" and _up_destroys(cluster, own, parameters))):
+        raise Refused(
+            f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
+            hint="for a separate cluster, run in that folder: haop copy FOLDER; to change the original, repeat the "
+            "command there; if this folder has replaced that one: haop join --take-over",
+        )
+    if not parameters.get("check"):
+        with suppress(OSError):  # the command may be about to free a full disk
+            own_folder.remember(project, own)
+
+
+def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
+    if command not in DESTRUCTIVE or any(parameters.get(name) for name in _HARMLESS_WITH):
+        return False
+    return not DESTRUCTIVE[command] or any(parameters[name] for name in DESTRUCTIVE[command])
+
+
+def _up_destroys(cluster: Cluster, own: Path, parameters: Mapping[str, Any]) -> bool:
+    """Whether `haop up` would start a second cluster on the original's files, remove a node, or let backups expire."""
+    if not own_folder.has_same_nodes(cluster.project, own):
+        return True
+    return bool(parameters["prune"] and cluster.runtime.orphans()) or _shortens_retention(cluster.project, own)
+
+
+def _shortens_retention(project: Project, own: Path) -> bool:
+    running = load_applied(project.root) or peek(own)
+    before, after = (each and each.spec.sidecars.get(Archive.name) for each in (running, project))
+    if not (isinstance(before, Archive) and isinstance(after, Archive)) or after.keep_seconds is None:
+        return False
+    return before.keep_seconds is None or after.keep_seconds < before.keep_seconds or after.minimum < before.minimum
+
+
+def _origins(cluster: Cluster) -> Iterator[Path]:
+    yield from cluster.runtime.origins()
+    if cluster.project.spec.adopted_service:
+        from haop.adoption.record import Record
+
+        if (adoption := Record.read(cluster.project.root)) and adoption.override:
+            yield Path(adoption.override.project.folder, cluster.project.root.name)

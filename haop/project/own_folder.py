@@ -1,0 +1,135 @@
+"""Tells a cluster's own folder from copies of it on the same machine.
+
+The own folder is the one from which the cluster was first started, for as long as it exists. `haop up` elsewhere does
+not change that: haop cannot tell a new release of a deployment from a copy for staging. Over several hosts there is no
+own folder, because each operator has one.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import chain
+from pathlib import Path
+
+from haop.errors import BadConfiguration, Refused
+from haop.project import ENV, Project, audit, peek
+from haop.project.record_file import RecordFile
+from haop.system import pids
+
+_NAME = "folder.json"
+
+
+@dataclass(frozen=True, slots=True)
+class _Record:
+    path: str
+    stamp: str | None  # see `_stamp`
+
+
+def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
+    """The own folder of the data and backups that this project uses; None if it is unknown or gone.
+
+    Args:
+        project: its root is returned if that is the own folder, under whichever path it is known.
+        origins: folders from which the cluster has run, the earliest first. They count if the recorded folder is gone,
+            or if an earlier release has recorded none.
+
+    Raises:
+        Damaged: the record cannot be read.
+    """
+    record = next(filter(None, (file.read() for file in _files(project))), None)
+    for folder in chain(_places(record, project.root) if record else (), origins):
+        if _is_same(folder, project.root):
+            return project.root
+        if _is_original(folder, project):
+            return folder
+    return None
+
+
+def claim(project: Project) -> None:
+    """Record the own folder of a cluster that was just started: this one, unless it has another."""
+    if not project.is_applied:
+        with suppress(OSError):  # a full disk must not prevent a start
+            remember(project, find(project) or project.root)
+
+
+def take_over(project: Project) -> None:
+    """Make this the own folder, whichever it was; raises `Refused` over several hosts."""
+    if project.spec.hosts:
+        raise Refused("over several hosts the folders of all operators are equal", hint="omit --take-over")
+    remember(project, project.root)
+    audit.record(project, "join", f"the cluster's own folder is {project.root}")
+
+
+def remember(project: Project, folder: Path | None) -> None:
+    """Record `folder` as the cluster's own; None removes the record."""
+    wanted = _Record(str(folder), _stamp(folder)) if folder else None
+    for file in _files(project):
+        if file.read() != wanted:
+            file.write(wanted)
+
+
+def has_same_nodes(project: Project, folder: Path) -> bool:
+    """Whether both folders operate the same containers. A copy of a local project has nodes of its own."""
+    with suppress(BadConfiguration, OSError):
+        if other := peek(folder):
+            return project.home is not None and other.home == project.home
+    return project.home is not None
+
+
+def _files(project: Project) -> list[RecordFile[_Record]]:
+    """The record in the home decides. That in `.haop` is copied with the folder, and so tells a copy with a new ID."""
+    hint = "delete it; then, in the cluster's own folder: haop up"
+    return [RecordFile(folder / _NAME, _Record, hint) for folder in dict.fromkeys((project.records, project.state))]
+
+
+def _places(record: _Record, root: Path) -> Iterator[Path]:
+    """The recorded path; then where the folder is if it was moved to `root`, or if one part of its path was renamed."""
+    yield (path := Path(record.path))
+    moved = [root]
+    with suppress(OSError):
+        if missing := [each for each in (path, *path.parents) if not each.exists()]:
+            moved += (each / path.relative_to(missing[-1]) for each in missing[-1].parent.iterdir())
+    yield from (each.resolve() for each in moved if record.stamp and _stamp(each) == record.stamp)
+
+
+def _stamp(folder: Path) -> str | None:
+    """A value that a renamed folder keeps, and that no copy has; None if it cannot be read."""
+    with suppress(OSError):
+        return f"{folder.stat().st_ino} {(folder / ENV).stat().st_ctime_ns}"
+    return None
+
+
+def _is_same(folder: Path, root: Path) -> bool:
+    with suppress(OSError):
+        return folder.samefile(root)
+    return False
+
+
+def _is_original(folder: Path, project: Project) -> bool:
+    """Whether another folder has a cluster that shares something with this project, or may do so."""
+    if _is_same(folder, project.root):
+        return False
+    try:
+        other = peek(folder)
+        if not (other and (other.home or (other.state / "local").is_dir())):
+            return False
+        return not {*_resources(other)}.isdisjoint(_resources(project))
+    except BadConfiguration:
+        return True
+    except OSError:  # another user's folder; but without a home the path may be one of another machine
+        return project.records != project.state
+
+
+def _resources(project: Project) -> Iterator[Path | str | int]:
+    """What a copy of the folder can still lead to: containers, volumes, repositories, other disks, processes."""
+    if project.home:
+        yield project.home
+    yield from project.spec.adopted.values()
+    yield from (Path(each.wal).resolve() for each in project.spec.sidecars.values() if each.wal)
+    yield from ((project.state / "local" / node.name / "data").resolve() for node in project.spec.nodes)
+    for path in (project.state / "processes").glob("*.json"):
+        with suppress(FileNotFoundError, KeyError, ValueError):
+            process = json.loads(path.read_bytes())
+            if pids.is_running(process["pid"], process["identity"]):
+                yield process["pid"]

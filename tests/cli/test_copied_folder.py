@@ -1,0 +1,104 @@
+"""No command in a copy of the project's folder deletes or replaces the original's data or backups."""
+
+import re
+import shutil
+
+import pytest
+import typer
+
+from haop.cli.app import app
+from haop.cli.copies import DESTRUCTIVE
+from haop.project import load, own_folder
+from tests import support
+from tests.backup.support import with_repository
+from tests.copies import assert_refused, copy_of
+from tests.releases.names import commands
+
+pytestmark = pytest.mark.quick
+
+REFUSED = (
+    "adopt --afresh", "adopt --undo", "adopt --use-files", "adopt --discard-files", "backup prune", "backup unkeep x",
+    "down --volumes", "drill failover", "drill run null", "drill suite", "follow --stop", "move elsewhere",
+    "move --back", "rebuild db2", "rejoin db2", "restore --latest", "restore --latest --table orders",
+    "salvage remove x", "up", "up --from-backup", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
+)  # fmt: skip
+DELETE_NOTHING = {
+    "acknowledge", "backup", "backup keep", "backup list", "backup verify", "check", "copy", "demo", "doctor", "drill",
+    "drill alert", "drill follower", "drill heal", "drill history", "drill list", "drill restore", "drill show", "dsn",
+    "events", "explain", "export", "export cnpg", "failover", "guard", "guard install", "guard pause", "guard resume",
+    "guard run", "guard status", "guard stop", "guard uninstall", "init", "join", "logs", "metrics", "notify",
+    "notify test", "promote", "psql", "render", "report", "restart", "restore-point", "salvage", "salvage list",
+    "status", "switchover", "version",
+}  # fmt: skip
+PROBE = "salvage remove --older 1d --yes"
+
+
+def started(folder, runtime):
+    """A project with backups, and the records of a first start."""
+    project = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "backups").project
+    (project.state / "local").mkdir(exist_ok=True)
+    own_folder.claim(project)
+    return project.root
+
+
+@pytest.fixture
+def shop(folder):
+    return started(folder, "local")
+
+
+def edit(path, pattern, new):
+    path.write_text(re.sub(pattern, new, path.read_text()))
+
+
+def test_every_command_is_known_to_delete_or_not():
+    names = {name.removeprefix("haop ") for name, _ in commands(typer.main.get_command(app))} - {"haop"}
+    assert names - DELETE_NOTHING == {*DESTRUCTIVE}
+    assert [name for name in DESTRUCTIVE if not any(each.startswith(name) for each in REFUSED)] == []
+
+
+def test_destructive_commands_are_refused_in_a_copy(shop):
+    copy = copy_of(shop)
+    for command in REFUSED:
+        assert_refused(copy, shop, command)
+
+
+def test_the_own_folder_may_be_renamed_moved_or_reached_by_a_link(shop, folder, haop):
+    copy, renamed = copy_of(shop), shop.rename(folder / "renamed")
+    assert_refused(copy, renamed, PROBE)
+    assert haop("-C", "renamed", *PROBE.split()).code == 0
+    (folder / "disk").mkdir()
+    renamed.symlink_to(moved := renamed.rename(folder / "disk/shop"))
+    assert haop("-C", "renamed", *PROBE.split()).code == 0
+    assert_refused(copy, moved, PROBE)
+
+
+@pytest.mark.parametrize("why", ["original is gone", "nothing is shared", "taken over"])
+def test_a_copy_may_delete_if(shop, haop, why):
+    copy = copy_of(shop)
+    if why == "original is gone":
+        shutil.rmtree(shop)
+    elif why == "nothing is shared":
+        edit(copy / "haop.toml", '/backups"', '/others"')
+    else:
+        assert haop("-C", str(copy), "join", "--take-over").code == 0
+    assert own_folder.find(load(copy)) == (copy if why == "taken over" else None)
+
+
+def test_an_original_with_a_typo_is_protected(shop):
+    copy = copy_of(shop)
+    (shop / "haop.toml").write_text("[")
+    assert_refused(copy, shop, PROBE)
+
+
+@pytest.mark.parametrize(
+    ("file", "pattern", "new"),
+    [
+        (".env", "CLUSTER_ID=", "CLUSTER_ID=0"),
+        ("haop.toml", r"(?m)^times = \[\]", 'keep = "1d"'),
+        ("haop.toml", r"(?m)^times = \[\]", "minimum = 1"),
+    ],
+)
+def test_up_in_a_copy_does_not_endanger_the_backups(folder, file, pattern, new):
+    copy = copy_of(shop := started(folder, "compose"))
+    edit(copy / file, pattern, new)
+    assert_refused(copy, shop, "up")
