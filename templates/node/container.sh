@@ -1,7 +1,6 @@
 # --- In a container: signals, secrets, the switch from root to the user postgres, and the lock on the volume.
 
-# Process 1 ignores signals without a trap, so `docker stop` would have to wait. Each program that replaces the shell
-# also ignores them for a moment; haop will repeat the signal.
+# In a container of an earlier release this shell is process 1, which ignores signals without a trap.
 trap 'exit 143' INT TERM
 
 # Copies the secrets for the server. Each file is replaced atomically, because the server may be running. The folder
@@ -41,7 +40,7 @@ if [ "$(id -u)" = 0 ]; then
     become postgres sh "$0"
 fi
 
-# PostgreSQL ignores a lock file with its own process ID, which is 1 in every container. So only this lock stops a
+# PostgreSQL ignores a lock file with its own process ID, which repeats in containers. So only this lock stops a
 # second server on the same volume, for example of `docker compose run db1`. It is held until the server's last process
 # exits.
 exec 9>"$PGDATA.lock"

@@ -37,6 +37,4 @@ if [ ! -s "$fence.room" ]; then head -c 4096 /dev/zero >"$fence.room" || true; f
 unset PGOPTIONS
 # shellcheck disable=SC1091 # the keys SERVER_ENV_* of .env
 if [ -f "$HAOP_SECRETS/environment" ]; then . "$HAOP_SECRETS/environment"; fi
-# Process 1 ignores a stop until PostgreSQL has loaded and has a handler; a blocked signal waits. BusyBox lacks the option.
-if [ "$in_container" ] && env --block-signal=INT true 2>/dev/null; then exec env --block-signal=INT,TERM "${bin}postgres" "$@"; fi
 exec "${bin}postgres" "$@"

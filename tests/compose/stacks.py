@@ -85,6 +85,7 @@ def execute(cluster: Cluster, service: str, script: str, *, user: str | None = N
     return docker("exec", *(("--user", user) if user else ()), container(cluster, service), "sh", "-c", script)
 
 
+SERVER = "/proc/$(cut -d ' ' -f 1 /proc/1/task/1/children)"  # for a shell in a container: the init's first child
 _MEMORY_HOG = r"""
 my @eaten; while (1) { push @eaten, "x" x 1048576 }
 """
@@ -92,7 +93,7 @@ my @eaten; while (1) { push @eaten, "x" x 1048576 }
 
 def run_out_of_memory(cluster: Cluster, node: str) -> None:
     """Exhaust the container's memory, so that the kernel's OOM killer kills the server."""
-    execute(cluster, node, "echo 1000 >/proc/1/oom_score_adj", user="postgres")
+    execute(cluster, node, f"echo 1000 >{SERVER}/oom_score_adj", user="postgres")
     before = inspect(cluster, node)["State"]["StartedAt"]
     try_docker("exec", container(cluster, node), "perl", "-e", _MEMORY_HOG)
     wait_until(

@@ -462,7 +462,7 @@ def test_stop_right_after_start_needs_no_sigkill(folder: Path) -> None:
             cluster.runtime.start(cluster.services()["db2"])
             cluster.runtime.stop("db2", seconds=30)
             ended = stacks.inspect(cluster, "db2")["State"]["ExitCode"]
-            assert ended in {0, 2, 143}, "it was killed"  # 2: the signal hit gosu; Go's runtime exits with 2 as PID 1
+            assert ended in {0, 130, 143}, "it was killed"  # 130: the signal hit a program that had no handler yet
         assert stacks.up(cluster).health is Health.HEALTHY
 
 

@@ -69,7 +69,7 @@ SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
     "config": (lambda c: stacks.compose(c, "config"), "replication"),
     "logs": (for_each_service(stacks.log), "ready to accept connections"),
     "environment": (
-        for_each_service(lambda c, name: stacks.execute(c, name, "cat /proc/1/environ", user=USERS[name])),
+        for_each_service(lambda c, name: stacks.execute(c, name, f"cat {stacks.SERVER}/environ", user=USERS[name])),
         "POSTGRES_PASSWORD_FILE=",
     ),
     "processes": (
@@ -324,7 +324,7 @@ def test_containers_have_minimal_capabilities(shop: Cluster) -> None:
     for service in stacks.services(shop):
         host = stacks.inspect(shop, service)["HostConfig"]
         assert host["CapDrop"] == ["ALL"]
-        added = {"CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID"} if service != "redis" else set()
+        added = {"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID"} if service != "redis" else set()
         assert {name.removeprefix("CAP_") for name in host["CapAdd"] or []} == added
         assert host["SecurityOpt"] == ["no-new-privileges:true"]
         assert not host["Privileged"]
@@ -334,8 +334,17 @@ def test_containers_have_minimal_capabilities(shop: Cluster) -> None:
 @pytest.mark.core("compose")
 def test_servers_do_not_run_as_root(shop: Cluster) -> None:
     for service, user in USERS.items():
-        assert stacks.execute(shop, service, "stat -c %U /proc/1").strip() == user
-        assert re.search(r"CapEff:\s*0+$", stacks.execute(shop, service, "cat /proc/1/status"), re.MULTILINE)
+        assert stacks.execute(shop, service, f"stat -c %U {stacks.SERVER}").strip() == user
+        assert re.search(r"CapEff:\s*0+$", stacks.execute(shop, service, f"cat {stacks.SERVER}/status"), re.MULTILINE)
+
+
+@pytest.mark.core("compose")
+def test_orphan_that_fails_or_is_killed_does_not_crash_the_server(shop: Cluster) -> None:
+    """Such as the child of a health check that Docker has killed, or of a user's `docker exec`."""
+    with support.connect(shop, "db1", shop.accounts.admin) as session:
+        orphans = "(sh -c 'sleep 0.2; exit 2' &); (sh -c 'sleep 0.2; kill -9 $$' &); sleep 1"
+        stacks.execute(shop, "db1", orphans)
+        assert session.execute("SELECT 1").fetchall() == [(1,)]
 
 
 def test_restart_policy_stop_signal_and_log_rotation(shop: Cluster) -> None:

@@ -96,7 +96,7 @@ def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> No
     assert not writers.lost()
 
 
-@pytest.mark.differs("compose")  # the server is process 1 of its container
+@pytest.mark.differs("compose")  # the container must outlive the crash of a session
 def test_failover_only_after_three_crash_restarts_in_a_minute(shop: Cluster) -> None:
     """Simulates the OOM killer: after a child process is killed, PostgreSQL restarts by itself."""
     old = support.primary_of(shop)

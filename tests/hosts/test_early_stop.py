@@ -103,12 +103,14 @@ def test_service_on_compose_ends(stack, name):
 
 
 def test_node_on_compose_ends_before_postgres_has_a_handler(stack):
-    """PostgreSQL is process 1 there. The signal goes to it directly: a request to Docker would come too late."""
+    """The signal goes directly to the container's init: a request to Docker would come too late."""
     containers = stack.runtime.containers("db2")
     stack.runtime.stop("db2")
     containers.start("db2")
     process = containers.inspect("db2")["State"]["Pid"]
-    name = Path(f"/proc/{process}/comm")
+    children = Path(f"/proc/{process}/task/{process}/children")
+    script = wait_until(lambda: children.read_text().split(), deadline=60, pause=0.0005, waiting_for="the script")[0]
+    name = Path(f"/proc/{script}/comm")
     wait_until(lambda: name.read_text() == "postgres\n", deadline=60, pause=0.0005, waiting_for="PostgreSQL")
     os.kill(process, signal.SIGINT)
     wait_until(lambda: not name.exists(), deadline=30, waiting_for="the node to end")

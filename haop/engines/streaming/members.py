@@ -45,8 +45,8 @@ _PROMOTION_SECONDS = 60.0
 # A promotion takes less unless a session blocks it; searching for such sessions earlier would take CPU from the server.
 _USUAL_PROMOTION_SECONDS = 0.15
 
-# To change the volume's owner, and to switch to the user postgres.
-_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
+# To change the volume's owner, to switch to the user postgres, and for the init to pass signals on to that user.
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _PORT = 5432
 _VARIABLE = re.compile(rf"{SERVER_ENV}[A-Za-z_]\w*", re.ASCII)
 
@@ -312,6 +312,7 @@ def service(
         volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
         init_scripts=posixpath.join("..", scripts) if (scripts := spec.compose.init_scripts) else None,
         capabilities=_CAPABILITIES,
+        reaps=True,
         # Each check costs a new process and a login. A large database takes long to clone.
         health=HealthCheck(script="health.sh", interval="10s", retries=2, start_period="1h"),
         stop_signal="SIGINT",  # fast shutdown: terminates the sessions and writes a checkpoint

@@ -49,6 +49,8 @@ _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
 _GRACE_SECONDS = 10  # Docker's default
 _EVENT_SECONDS = 1.0  # until Docker has reported a request
+# A server that has not started yet reads the files anyway.
+_RELOAD = '! read -r server <"$PGDATA/postmaster.pid" || kill -HUP "$server"'
 
 # The container has the passwords in memory, readable only for the same user; psql needs them in another file format.
 # Ctrl-C goes to psql; the shell keeps running and removes the file.
@@ -221,7 +223,7 @@ class ComposeRuntime(Runtime):
     def _apply_hba(self, first_line: str) -> None:
         self.stack.creator.apply_hba(first_line)
         for name in filter(self.stack.is_running, (node.name for node in self._spec.nodes)):
-            self.stack.containers.execute(name, "sh", "-c", "kill -HUP 1")
+            self.stack.containers.execute(name, "sh", "-c", _RELOAD)
 
     def remember(self, name: str) -> None:
         self.stack.creator.remember(name)
