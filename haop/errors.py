@@ -5,6 +5,7 @@
     │   └── BadConfiguration         names the file, the key and what was expected
     ├── CommandFailed        exit 1: an external program failed; with its last output
     ├── HostUnreachable      exit 1: a machine, or its Docker engine, does not answer
+    ├── PrimaryChanged       exit 1: a failover has overtaken the command
     ├── DeadlineExceeded     exit 1: a timeout: what was awaited, and for how long
     ├── Degraded             exit 3: it works, but not as configured
     └── NoPrimary            exit 4: no primary, or two; a drill could not start
@@ -49,6 +50,13 @@ class BadConfiguration(Refused):
 
 class CommandFailed(HaopError):
     """An external program failed; the message has its last output."""
+
+
+class PrimaryChanged(HaopError):
+    """The guard has promoted a node that the command took for a standby."""
+
+    def __init__(self, node: str) -> None:
+        super().__init__(f"{node} has become the primary meanwhile", hint="see why: haop events; repeat the command")
 
 
 class DeadlineExceeded(HaopError):

@@ -9,7 +9,7 @@ import signal
 import subprocess
 import termios
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -47,13 +47,13 @@ def run(
     folder: Path,
     environment: Mapping[str, str] = os.environ,
     *,
-    answers: Mapping[str, str] | None = None,
+    answers: Mapping[str, str | Callable[[], str]] | None = None,
     code: int = 0,
     width: int = 80,
 ) -> str:
     """Run a line of the shell, assert its exit code, and return the text without colours.
 
-    `answers` has the reply to each question, by some of its words; any other question fails.
+    `answers` has the reply to each question, or a function for it, by some of its words; any other question fails.
     """
     variables = {name: value for name, value in environment.items() if name not in {"COLUMNS", "LINES"}}
     variables |= {"TERM": "xterm", "PAGER": "cat"}
@@ -75,7 +75,7 @@ def run(
                     question = " ".join(asked.split())[-300:]
                     replies = [reply for words, reply in (answers or {}).items() if words in question]
                     assert replies, f"{command} asks an unexpected question:\n{asked}"
-                    os.write(ours, f"{replies[0]}\n".encode())
+                    os.write(ours, f"{replies[0]() if callable(replies[0]) else replies[0]}\n".encode())
                     answered = len(printed)
         finally:
             if shell.poll() is None:

@@ -79,7 +79,7 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
     project, folder = cluster.project, cluster.project.root
     with (
         locks.held(project, "adopt"),
-        guard_hold.hold(project, "adopt"),
+        guard_hold.hold_until_primary(project),
         _resumable(folder, state),
         connect_client() as docker,
     ):

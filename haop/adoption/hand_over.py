@@ -17,7 +17,7 @@ from haop.docker.containers import GUEST
 from haop.endpoint import rehearsal
 from haop.errors import HaopError, Refused
 from haop.model.service import Endpoint
-from haop.project import CONFIG, Project, load, moved
+from haop.project import CONFIG, Project, claims, load, moved
 from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
 
@@ -65,7 +65,8 @@ def lead_to(cluster: Cluster, progress: Progress) -> None:
     if (lines := lines_of(cluster.project)) and override.is_written(lines):
         with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
             override.put(lines, _text_for(cluster.project, lines))
-            application.start(lines.project, lines.service)
+            with claims.claim(cluster.project, cluster.project.spec.guests):
+                application.start(lines.project, lines.service)
 
 
 def reclaim(cluster: Cluster, progress: Progress) -> None:

@@ -11,7 +11,7 @@ from haop.adoption import application, override
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.project import CONFIG, STATE, config_file
+from haop.project import CONFIG, STATE, config_file, guard_hold
 from haop.system.progress import Progress
 
 
@@ -88,8 +88,11 @@ def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
         containers = cluster.runtime.containers(name)
         found = containers.inspect(name)
         if found and any(mount["Type"] == "bind" and _is_in(mount["Source"], folder) for mount in found["Mounts"]):
-            cluster.runtime.stop(name)
-            containers.remove(name)
+            with guard_hold.hold(cluster.project):
+                if name not in spec.sidecars and not guard_hold.paused(cluster.project):
+                    guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # until `haop up` has started the node
+                cluster.runtime.stop(name)
+                containers.remove(name)
 
 
 def _opening(folder: str) -> str:

@@ -11,7 +11,7 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
 from haop.model.service import State
-from haop.project import replacement
+from haop.project import claims, replacement
 from haop.system.progress import Progress
 
 
@@ -29,7 +29,10 @@ def renew(cluster: Cluster, progress: Progress) -> None:
         return
     is_renamed = found and found["Labels"].get(ADOPTED) not in {None, lines.project.name}
     if is_renamed or findings.has_outdated_clients(cluster):
-        with progress.step(f"replace the container of {lines.service}"):
+        with (
+            progress.step(f"replace the container of {lines.service}"),
+            claims.claim(cluster.project, [PrimaryEndpoint.name]),
+        ):
             ENDPOINT.stop(cluster)
             application.start(lines.project, lines.service)
             with suppress(HaopError):

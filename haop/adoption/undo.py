@@ -20,7 +20,7 @@ from haop.model.authentication import ADMIN
 from haop.model.config.spec import node_image
 from haop.operations import down, switchover, up
 from haop.postgres.roles import READER
-from haop.project import STATE, relation
+from haop.project import STATE, guard_hold, relation
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -124,9 +124,10 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
     with audited(cluster.project, "adopt --undo") as outcome, connect_client() as docker:
         outcome.detail, outcome.loss = f"{state.container}, volume {state.taken.volume}", lost
         if not state.released:
-            if state.moved and (not state.dump or _others_may_be_primary(cluster)):
-                _move_primary_to_adopted_node(cluster, progress)
-            down.down(cluster, progress, volumes=False, report=lambda _: None)
+            with guard_hold.hold(cluster.project):
+                if state.moved and (not state.dump or _others_may_be_primary(cluster)):
+                    _move_primary_to_adopted_node(cluster, progress)
+                down.down(cluster, progress, volumes=False, report=lambda _: None)
             state = state.save(root, released=True)
         if state.dump:
             for step in dump.STEPS:  # of a haop that was killed

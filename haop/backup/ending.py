@@ -10,7 +10,6 @@ from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.postgres import replication
-from haop.project import guard_hold
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.waiting import wait_until
 
@@ -59,8 +58,7 @@ def await_archive(cluster: Cluster) -> None:
     """Wait until it receives the primary's WAL. Raises `HaopError` if it does not."""
     wait_until(lambda: _receives_wal(cluster), deadline=_START_SECONDS, waiting_for="the archive", hint=_SEE_WHY)
     if cluster.project.spec.zero_loss:  # from here on, commits wait for it
-        with guard_hold.hold(cluster.project, "up"):
-            cluster.engine.converge(cluster.services(), NO_PROGRESS)
+        cluster.engine.converge(cluster.services(), NO_PROGRESS)
 
 
 def _receives_wal(cluster: Cluster) -> bool:

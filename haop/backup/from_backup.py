@@ -19,7 +19,7 @@ from haop.model.lsn import Lsn
 from haop.model.server import Fork
 from haop.model.service import State
 from haop.operations import declared, render
-from haop.project import replacement
+from haop.project import locks, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -318,8 +318,9 @@ def _services_stopped_on_error(cluster: Cluster) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        with suppress(HaopError):
-            stop()
+        with suppress(HaopError), locks.held(cluster.project, "up"):
+            if not cluster.engine.observe().primary:  # another command may have started one during a question
+                stop()
         raise
 
 

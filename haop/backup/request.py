@@ -7,7 +7,7 @@ from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
 from haop.operations import placement, rejoin, up
 from haop.operations.status import Assessment
-from haop.project import differences, guard_hold, locks
+from haop.project import differences, locks
 from haop.system.dialogue import Operator, on_interrupt
 
 
@@ -44,7 +44,7 @@ def start_copy(source: Cluster, cluster: Cluster, operator: Operator) -> Assessm
     operator.remark(f"the copy differs from {source.project.root}:")
     for difference in differences.between(source.project, cluster.project, {}):
         operator.remark(f"  {difference}")
-    with locks.held(cluster.project, "copy"), guard_hold.hold(cluster.project, "copy"):
+    with locks.held(cluster.project, "copy"):
         return up.up(cluster, operator, lambda _: True)
 
 

@@ -115,7 +115,7 @@ class ClusterRestore:
             end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
             recovery.stage(node, progress, "primary", repository.note(before, end, before.writer))
             outcome.detail = recovery.choice.summary
-            with guard_hold.hold(cluster.project, "restore"):
+            with guard_hold.hold_until_primary(cluster.project):
                 primary = observe_after_stall(cluster.engine.observe).primary
                 if (
                     not primary

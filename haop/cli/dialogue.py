@@ -52,14 +52,14 @@ class Terminal:
         if self.assumes_yes:
             return
         self._require_terminal(question)
-        if not (only_possible or typer.confirm(question, err=True)):
+        if not (only_possible or _yes(question)):
             raise Refused("not confirmed")
 
     def confirm_name(self, question: str, name: str) -> None:
         if self.assumes_yes:
             return
         self._require_terminal(question)
-        typed = typer.prompt(f"{question}\nTo continue, type {name}", default="", show_default=False, err=True).strip()
+        typed = prompt(f"{question}\nTo continue, type {name}", default="")
         if typed != name:
             raise Refused(f"not confirmed: {typed!r} is not {name!r}; nothing was changed")
 
@@ -69,11 +69,11 @@ class Terminal:
         Terminal().confirm(question)
 
     def agrees(self, question: str) -> bool:
-        return self.assumes_yes or typer.confirm(question, default=True, err=True)
+        return self.assumes_yes or _yes(question, default=True)
 
     def allows(self, question: str) -> bool:
         """The answer to a question whose default is no, also without a terminal."""
-        return self.assumes_yes or (self.can_answer and typer.confirm(question, err=True))
+        return self.assumes_yes or (self.can_answer and _yes(question))
 
     def consent(self, plan: Sequence[str]) -> bool:
         if self.can_answer and not self.assumes_yes:
@@ -86,6 +86,21 @@ class Terminal:
     def _require_terminal(self, question: str) -> None:
         if not self.can_answer:
             raise Refused(f"{question} Cannot ask: standard input is not a terminal.", hint="to confirm: --yes")
+
+
+def prompt(question: str, default: str | None) -> str:
+    """The text that the operator types. No lock is held meanwhile."""
+    from haop.cluster import command_lock
+
+    with command_lock.released():
+        return str(typer.prompt(question, default=default, show_default=bool(default), err=True)).strip()
+
+
+def _yes(question: str, *, default: bool = False) -> bool:
+    from haop.cluster import command_lock
+
+    with command_lock.released():
+        return typer.confirm(question, default=default, err=True)
 
 
 def warn_of_variables(project: "Project") -> None:

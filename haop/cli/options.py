@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 from typer.models import ArgumentInfo, OptionInfo
 
-from haop.errors import BadConfiguration, DeadlineExceeded, HaopError, Refused
+from haop.errors import BadConfiguration, HaopError, Refused
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
@@ -58,20 +58,20 @@ def node_option(description: str) -> OptionInfo:
 ToOption = Annotated[str | None, node_option("Standby to promote; default: the most advanced.")]
 
 
-def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bool = False) -> "Cluster":
+def open_cluster(ctx: typer.Context, *, changing: str | None = None, replacing: bool = False) -> "Cluster":
     """The cluster of the project that contains the working folder.
 
     Args:
         ctx: the command's context.
-        changing: the command, if it changes the cluster: it then holds the cluster's lock until it exits.
-        guarded: the guard stays active while the command runs; otherwise it is idle.
+        changing: the command, if it changes the cluster: it then holds the cluster's lock, except while it asks.
+        replacing: it replaces the data of nodes that do not run; the guard is idle until there is a primary.
 
     Raises:
         Refused: another haop command, or the guard, is changing the cluster.
     """
     from haop.cli.copies import require_own_folder
-    from haop.cluster import Cluster
-    from haop.project import guard_hold, locks, unfinished
+    from haop.cluster import Cluster, command_lock
+    from haop.project import unfinished
 
     project = load_project(ctx)
     command = changing or str(ctx.info_name)
@@ -94,18 +94,11 @@ def open_cluster(ctx: typer.Context, *, changing: str | None = None, guarded: bo
             f"you may not enter {project.home}, which has the cluster's records",
             hint="join the group of Docker's socket, and log in again: sudo usermod -aG docker $USER",
         )
-    if changing:
-        ctx.with_resource(locks.held(project, changing))
-        unfinished.require_allowed(project, command, changing=True)  # the last holder of the lock may have been killed
-        if not guarded:
-            try:
-                ctx.with_resource(guard_hold.hold(project, changing))
-            except DeadlineExceeded as error:
-                raise Refused(error.message, hint=error.hint) from error
     cluster = Cluster.of(project)
     require_own_folder(cluster, _command(ctx), ctx.params)
     if changing:
-        ctx.with_resource(cluster.engine.cluster_lock(changing))
+        ctx.with_resource(command_lock.held(project, cluster.engine, changing, replacing=replacing))
+        unfinished.require_allowed(project, command, changing=True)  # the last holder of the lock may have been killed
     return cluster
 
 

@@ -13,6 +13,7 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.postgres import replication
 from haop.postgres.connection import connected
+from haop.project import claims
 from haop.runtimes.names import is_node, service_of
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -46,7 +47,9 @@ def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
 def remove(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
     """Stop the orphans, delete their data, and drop their slots, which would retain WAL."""
     for name in names:
-        with progress.step(f"remove {name}"):
+        with progress.step(f"remove {name}"), claims.claim(cluster.project, [name]):
+            if cluster.guarded:
+                find(cluster)  # refuses if the guard has promoted one of them meanwhile
             cluster.runtime.stop(name)
             if is_node(cluster.project.spec, name):
                 _drop_slots(cluster, name)

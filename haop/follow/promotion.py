@@ -84,6 +84,16 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     return Plan(way, own.peer, tuple(lines), f"Stop the writes on {own.peer}, and take them here?", term=own.term)
 
 
+def require_still_silent(cluster: Cluster) -> None:
+    """After the operator's word that the other machine is off: it may have returned while the question was open.
+
+    Raises:
+        Refused: it answers.
+    """
+    if not (present := plan(cluster, accept_loss=True)).needs_word:
+        raise Refused(f"{present.peer} answers again; nothing was promoted", hint="for a new plan: haop promote")
+
+
 def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Promote, and then start the whole cluster. Safe to repeat.
 

@@ -9,7 +9,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.follow import divergence, ending, follower, setup, supervision
 from haop.operations.status import Assessment
-from haop.project import guard_hold, relation
+from haop.project import relation
 from haop.project.relation import Relation, Stage
 from haop.system.dialogue import Operator
 
@@ -86,8 +86,7 @@ def plan_rebuild(cluster: Cluster, node: str, *, with_backup: bool) -> str:
 def rebuild(cluster: Cluster, node: str, operator: Operator, *, with_backup: bool) -> str:
     """Clone the follower's node again; returns what was done."""
     assert not with_backup  # the plan refuses it
-    with guard_hold.hold(cluster.project, "rebuild"):
-        found = follower.up(cluster, operator, rebuild=True)
+    found = follower.up(cluster, operator, rebuild=True)
     if not found.status.streams(node, from_elsewhere=True):
         raise HaopError(f"{node} was cloned, but does not stream", hint="see why: haop status")
     return "the clone has replaced the old data, and streams"

@@ -18,7 +18,7 @@ from haop.model.config.sections import layout
 from haop.model.service import Request, State
 from haop.operations import down
 from haop.postgres import control, replication
-from haop.project import Project, guard_hold
+from haop.project import Project, claims, guard_hold, locks
 from haop.project.audit import audited
 from haop.system import state_file
 from haop.system.waiting import meanwhile, wait_until
@@ -63,6 +63,8 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
     for request, at in guest_requests(cluster.project.spec.name, until):
         if request is Request.START:
             _start(cluster)
+        elif _ENDPOINT in claims.claimed(cluster.project):
+            continue  # a command replaces the container
         elif cluster.project.spec.stops_with_stack and not until.wait(_ENGINE_SECONDS):
             _tell(cluster, "stopping")
             try:
@@ -141,6 +143,12 @@ def _start(cluster: Cluster) -> None:
     if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == guard_hold.REPLACING):
         return
     try:
+        wait_until(  # it has an order of its own
+            lambda: not locks.command(project),
+            deadline=_ACTION_SECONDS,
+            pause=0.2,
+            waiting_for="a command of haop to end",
+        )
         with guard_hold.acting(project, _ACTION_SECONDS), audited(project, "guard start with stack"):
             adopted_volume.require_own_files(cluster)
             services = [each for each in cluster.services().values() if not (each.supervises or each.is_guest)]

@@ -2,8 +2,9 @@
 
 Invariants, checked by `decide` itself for every decision that it makes:
 
-    1. No action in maintenance: while a command runs or the guard is paused, the only decision is to kill a process
-       that serves the data of a fenced node. A pause does not prevent that; a running command does.
+    1. No action in maintenance: while a command holds the guard or it is paused, the only decision is to kill a process
+       that serves the data of a fenced node. A pause does not prevent that; a hold does. A node that a command has
+       claimed is neither started nor promoted.
     2. Never on one missed probe: a node is fenced only if the runtime reports that it has exited, or that all its
        processes have been stopped for some time, or if it has missed MISSES probes in a row over at least HANG_SECONDS
        in which the guard itself was running, or has refused as many new connections, or has crashed CRASHES times
@@ -154,7 +155,7 @@ def candidates(view: View, primary: Node | None, now: float) -> tuple[list[Node]
     answering = [
         node
         for node in view.nodes.values()
-        if node.role is Role.STANDBY and not node.down and now - node.answered <= _ANSWERS_SECONDS
+        if node.role is Role.STANDBY and not (node.down or node.is_claimed) and now - node.answered <= _ANSWERS_SECONDS
     ]
     if primary is None:
         return answering, []
@@ -211,6 +212,7 @@ def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision |
     dead = any(node.inspection and node.inspection.has_primary_data for node in fenced) and all(
         node.down or (node.inspection and node.inspection.rejoining) for node in fenced
     )
+    dead = dead and not any(node.is_claimed for node in fenced)
     if fenced and candidates(view, None, now)[0]:
         failures = len(_recent(view.failures, now))
         if dead and failures % (_PROMOTION_ATTEMPTS + 1) == _PROMOTION_ATTEMPTS and not _in_backoff(view.failures, now):
@@ -295,7 +297,7 @@ def _failover(view: View, old: Node | None, why: str, now: float, *, candidate_v
 
 def _repair(node: Node, why: str, now: float) -> Repair | None:
     """A repair, or None during the backoff or while the runtime may still restart the node itself."""
-    if _in_backoff(node.attempts, now):
+    if node.is_claimed or _in_backoff(node.attempts, now):
         return None
     fenced = node.inspection is not None and node.inspection.fenced
     if node.exit and not fenced and now - node.exit.at < _RESTART_SECONDS:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from datetime import datetime
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
@@ -9,9 +10,14 @@ from haop.errors import HaopError
 from haop.guard import application_stack, boot, cron, own_container, process, service
 from haop.model.finding import Finding, Severity
 from haop.model.status import ClusterStatus
+from haop.model.text import elapsed
 from haop.project import guard_hold
 from haop.project.placement import NotPlaced, Placement
+from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
+
+_SYNC_SECONDS = 60.0
+_HELD_SECONDS = 30.0  # a switchover or a restart takes a few
 
 
 class GuardFeature(Feature):
@@ -47,6 +53,8 @@ class GuardFeature(Feature):
         if cluster.guarded != is_working or not process.is_current(project, guard):
             with progress.step("start the guard" if cluster.guarded else "stop the guard"):
                 _start_or_stop(cluster)
+            if guard and not project.spec.follows:  # it may have set synchronous standbys by the former haop.toml
+                cluster.engine.await_streaming(frozenset(), _SYNC_SECONDS)
         if project.spec.guard_is_service:
             boot.retire(project, progress)
 
@@ -67,6 +75,7 @@ class GuardFeature(Feature):
         """Findings about automatic failover, if haop.toml enables the guard."""
         if not cluster.guarded:
             return
+        yield from _held(cluster)
         if not any(status.reachable):
             if not guard_hold.down_since(cluster.project):
                 yield from _paused(cluster)  # that is why the nodes are not started again
@@ -155,4 +164,22 @@ def _paused(cluster: Cluster) -> Iterator[Finding]:
             severity=Severity.INFO if pause.until else Severity.WARNING,
             message=f"the guard is paused {pause.summary}",
             hint="haop guard resume",
+        )
+
+
+def _held(cluster: Cluster) -> Iterator[Finding]:
+    """A follower has no failover anyway."""
+    holder = guard_hold.held_by(cluster.project)
+    if not holder or guard_hold.ACTING.command(cluster.project) or cluster.project.spec.follows:
+        return
+    if not guard_hold.will_act(cluster.project):  # that has a finding of its own
+        return
+    since, now = datetime.fromisoformat(holder.since), SYSTEM_CLOCK.now()
+    if (now - since).total_seconds() > _HELD_SECONDS:
+        yield Finding(
+            code="guard-held",
+            severity=Severity.WARNING,
+            message=f"no automatic failover: `haop {holder.command}` (process {holder.pid}, started by {holder.actor}) "
+            f"has held the guard for {elapsed(since, now)}",
+            hint=f"look at its terminal; if it is suspended or hangs: kill -9 {holder.pid}, then: haop up",
         )

@@ -42,7 +42,7 @@ from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.project import CONFIG, applied, guard_exit, guard_hold, intent, records_of
+from haop.project import CONFIG, applied, claims, guard_exit, guard_hold, intent, locks, records_of
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.unreplicated import statistics
@@ -59,7 +59,6 @@ _UNDECIDED_SECONDS = 0.05
 _ACTION_SECONDS = 3600.0  # salvage may replay gigabytes
 _CONFIGURATION_SECONDS = 10.0
 _PASSWORD_SECONDS = 2.0
-_TURN_SECONDS, _FREE_SECONDS = 5.0, 0.2  # after actions for so long, the lock is left free for so long
 
 
 class Guard:
@@ -82,7 +81,7 @@ class Guard:
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
         self._position: WalPosition | None = None  # of the primary, as far as this guard and earlier ones know
         self._status_at = self._checked_at = 0.0
-        self._acting_since = self._acted_at = -math.inf
+        self._claimed: frozenset[str] = frozenset()
         self._project_seen_at = time.monotonic()
         self._drill: str | None = None  # the drill in progress, if any
         self._stops = Stops(cluster) if cluster.deployment.in_containers else None
@@ -229,7 +228,8 @@ class Guard:
         project, before = self._cluster.project, self._drill
         reason = self._other_machine.why_wait() or guard_hold.reason(project)
         reason = reason or ("the stack is stopped" if is_stopped else None)
-        self._view = self._view.with_pause(reason, time.monotonic())
+        self._claimed, now = claims.claimed(project), time.monotonic()
+        self._view = self._view.with_pause(reason, now).with_claims(self._claimed, now)
         self._drill = intent.drill(project)
         if before and self._drill != before:
             self._view = self._view.after_drill()
@@ -286,7 +286,7 @@ class Guard:
     def _fail_over(self, decision: FailOver) -> None:
         # Without a verified candidate the old primary is probed once more: it may have recovered since its last probe.
         gone = decision.old if decision.candidate_verified else None
-        silent = frozenset(n.name for n in self._view.nodes.values() if n.down or n.name == gone)
+        silent = frozenset(n.name for n in self._view.nodes.values() if n.down or n.is_claimed or n.name == gone)
         promoted, exit_event = None, self._view.nodes[decision.old].exit if decision.old else None
         reason = (
             partial(self._probes.reason, exit_event)
@@ -306,13 +306,14 @@ class Guard:
             if primary and node.streamed > since and node.source == primary.name:
                 self._attempt("finish rejoin", partial(self._finish_rejoin, name, now - since))
         is_denied = any(node.alive_at > node.answered for node in self._view.nodes.values())  # as with new passwords
-        if now >= self._configuration_due and (primary or is_denied):
+        if now >= self._configuration_due and (primary or is_denied) and not locks.command(self._cluster.project):
             self._configuration_due = now + _CONFIGURATION_SECONDS
             self._attempt("apply", self._bring_into_effect)
         if not primary:
             return
         for name in self._endpoints.due_for_restart(now):
-            self._attempt("restart", partial(self._restart_endpoint, name), name)
+            if name not in self._claimed:
+                self._attempt("restart", partial(self._restart_endpoint, name), name)
         state, unconfirmed = (
             self._probes.sync_state.get(primary.name, ""),
             self._probes.unconfirmed_seconds(primary.name),
@@ -335,15 +336,13 @@ class Guard:
         self._actions.finish_rejoin(name, seconds)
 
     def _attempt(self, what: str, action: Callable[[], None], node: str | None = None) -> None:
-        """Run an action, unless a command is running. An error is reported, not raised."""
-        if (now := time.monotonic()) - self._acted_at > _FREE_SECONDS:
-            self._acting_since = now
+        """Run an action, unless a command holds the guard. An error is reported, not raised."""
         try:
             with guard_hold.guard_may_act(self._cluster.project) as allowed:
                 # The stack may have been stopped since the decision.
                 if not allowed or not self._lock.keep() or (self._stops and self._stops.is_recorded()):
                     return
-                if self._other_machine.why_wait():
+                if self._other_machine.why_wait() or claims.claimed(self._cluster.project) != self._claimed:
                     return
                 if self._is_service:
                     own_container.beat(_ACTION_SECONDS)
@@ -352,10 +351,6 @@ class Guard:
             self._actions.report_problem(what, error, node)
         else:
             self._actions.clear_problem(what, node)
-        finally:
-            self._acted_at = time.monotonic()
-            if self._acted_at - self._acting_since > _TURN_SECONDS:
-                time.sleep(_FREE_SECONDS)  # a command polls the lock, and would miss the instant between two actions
 
     def _inspect_nodes(self, *, force: bool = False) -> None:
         """Inspect nodes through the runtime: often if they do not answer, rarely if they do."""

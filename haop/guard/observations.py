@@ -134,7 +134,7 @@ class Node:
     role: Role | None = None  # in its last answer; None if unknown or outdated
     timeline: int = 0
     answered: float = -math.inf
-    returned: float = -math.inf  # its first answer after it had exited
+    returned: float = -math.inf  # its first answer after it had exited, or the end of a command's claim
     promoted: float = -math.inf  # by this guard
     alive_at: float = -math.inf  # it answered, or refused with an error that only a live server sends
     received: float = -math.inf  # standby: its WAL receiver was connected
@@ -148,6 +148,7 @@ class Node:
     inspection: Inspection | None = None
     crashes: tuple[float, ...] = ()  # as primary
     attempts: tuple[float, ...] = ()  # repair attempts
+    is_claimed: bool = False  # a command is changing it
 
     @property
     def fenced(self) -> bool:
@@ -193,6 +194,16 @@ class View:
         if busy == self.busy:
             return self
         return replace(self if busy else _reset_evidence(self, now), busy=busy)
+
+    def with_claims(self, claimed: frozenset[str], now: float) -> "View":
+        """The same view, in which commands are changing these nodes. When a claim ends, the node is inspected again."""
+        nodes = dict(self.nodes)
+        for name, node in self.nodes.items():
+            if name in claimed:
+                nodes[name] = replace(node, is_claimed=True)
+            elif node.is_claimed:
+                nodes[name] = replace(node, is_claimed=False, inspection=None, returned=now)
+        return replace(self, nodes=nodes)
 
     def after_drill(self) -> "View":
         """The same view without the crashes and attempts that a drill caused: they are not a crash loop."""

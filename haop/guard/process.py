@@ -19,7 +19,7 @@ from haop.errors import HaopError, Refused
 from haop.guard import own_container, service
 from haop.guard.config import STOP_SECONDS
 from haop.model.config import limits
-from haop.project import CONFIG, ENV, Project, guard_hold, locks
+from haop.project import CONFIG, ENV, Project, claims, guard_hold, locks
 from haop.system import package, pids, state_file
 from haop.system.clock import moment
 from haop.system.priority import Priority
@@ -134,6 +134,7 @@ def hold_lock(project: Project, priority: Priority = _DEFAULT_PRIORITY) -> Itera
         "package": str(_PACKAGE),
         "modified": _modified(),
         "service": own_container.is_service(project),
+        claims.HONOURED: True,
     }
     lock = GuardLock(project, record)
     if not lock.acquire():

@@ -16,7 +16,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.observations import View
 from haop.model.service import Request, State
-from haop.project import guard_hold
+from haop.project import claims, guard_hold
 from haop.system.clock import scaled
 
 _LOG = logging.getLogger(__name__)
@@ -67,6 +67,8 @@ class Stops:
         # haop's own commands stop nodes, too. At the end of a timed pause the guard would start the nodes.
         if guard_hold.command(project) or (pause and not pause.until):
             return
+        if claims.claimed(project).issuperset(self._requested):
+            return
         now = time.monotonic()
         due = {*self._requested, *(name for name, at in self._replaced_at.items() if now - at < _REPLACE_SECONDS)}
         if all(name in due or runtime.state(name).state not in _ALIVE for name in self._nodes):
@@ -101,14 +103,13 @@ class Stops:
             self._started_at = math.inf
             return False
         if (now := time.monotonic()) - self._checked_at > _CHECK_SECONDS:
-            self._checked_at = now  # in case of an error
+            self._checked_at = now
             with suppress(HaopError), guard_hold.guard_may_act(self._cluster.project) as allowed:
                 if allowed and self._have_started(now):
                     _LOG.info("the nodes were started again: the guard watches")
                     self._is_unrecorded = False
                     if self.is_recorded():
                         guard_hold.resume(self._cluster.project)
-            self._checked_at = time.monotonic()  # a busy Docker takes seconds, and commands wait for the lock
         return True
 
     def _have_started(self, now: float) -> bool:

@@ -148,19 +148,19 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
         moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write(new.project, new.stack())
         _admit(old, new, progress)
-        with guard_hold.release(old.project, "move"):  # a copy may take hours
-            new_engine.follow(progress)
-            services.begin_offsite_line(old, new)
-            _require_same_collations(new)
-            service.rehearse(old, new, progress)
-            network.rehearse(new, progress)
-            confirm()
-        if primary_of(old) != primary:
-            raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
-        with progress.step("checkpoint; the new cluster catches up"):
-            new_engine.await_final_record(work.prepare_hand_over(old.runtime, primary, old.accounts.admin))
-        stop_features(old)
-        guard_hold.pause(old.project, None, guard_hold.REPLACING)
+        new_engine.follow(progress)
+        services.begin_offsite_line(old, new)
+        _require_same_collations(new)
+        service.rehearse(old, new, progress)
+        network.rehearse(new, progress)
+        confirm()
+        with guard_hold.hold(old.project):
+            if primary_of(old) != primary:
+                raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
+            with progress.step("checkpoint; the new cluster catches up"):
+                new_engine.await_final_record(work.prepare_hand_over(old.runtime, primary, old.accounts.admin))
+            stop_features(old)
+            guard_hold.pause(old.project, None, guard_hold.REPLACING)
         intent.begin(old.project, "move", primary)
         try:
             service.lead_to(new, progress)

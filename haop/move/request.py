@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from haop import project
-from haop.cluster import Cluster
+from haop.cluster import Cluster, command_lock
 from haop.errors import Refused
 from haop.move import hand_over, services, successor
 from haop.operations.init import ALLOW_REMARK, InitOptions
 from haop.operations.status import Assessment
-from haop.project import differences, locks, moved
+from haop.project import differences, moved
 from haop.system.dialogue import Operator, on_interrupt
 
 
@@ -59,8 +59,7 @@ def abandon_successor(cluster: Cluster, operator: Operator) -> Assessment:
     question = "Start this cluster again, without what was written since it moved?"
     with ExitStack() as stack:
         if other_cluster:
-            stack.enter_context(locks.held(other_cluster.project, "move"))
-            stack.enter_context(other_cluster.engine.cluster_lock("move"))
+            stack.enter_context(command_lock.held(other_cluster.project, other_cluster.engine, "move"))
             _tell_differences(other_cluster, cluster, {}, operator)
         problem = (
             hand_over.unfenceable_reason(other_cluster)
@@ -97,8 +96,7 @@ def _move(
     other = new if locked is old else old
     with (
         on_interrupt(operator.caution, lambda: hand_over.interruption_message(old, new)),
-        locks.held(other.project, "move"),
-        other.engine.cluster_lock("move"),
+        command_lock.held(other.project, other.engine, "move"),
     ):
         assessment = hand_over.move(old, new, operator, ask)
     for name in services.dropped(old.project.spec, new.project.spec):

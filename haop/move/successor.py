@@ -17,7 +17,7 @@ from haop.move import configuration, image, services
 from haop.move.hand_over import primary_of
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, write_project
-from haop.project import CONFIG, Project, config_file, guard_hold, load, moved, relation
+from haop.project import CONFIG, Project, config_file, load, moved, relation
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -82,9 +82,8 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
     if moved.departure(old.project):  # writes have stopped already
         return new
     cluster, path = Cluster.of(new.project), new.project.root / CONFIG
-    with guard_hold.release(old.project, "move"):  # builds take minutes
-        image.provide(old, cluster, progress)
-        failed = services.prepare(cluster, progress)
+    image.provide(old, cluster, progress)
+    failed = services.prepare(cluster, progress)
     if not new.is_pristine or (ENDPOINT in failed and not cluster.project.spec.require_tls):
         for table, reason in failed.items():
             hint = f"correct that, or remove [{table}] from {path}; then repeat the command"

@@ -23,6 +23,11 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
         Refused: an adopted volume would be kept, but without the newest data; or a removed container has data outside
             its volume.
     """
+    with guard_hold.hold(cluster.project):
+        return _down(cluster, progress, volumes=volumes, report=report)
+
+
+def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callable[[str], None]) -> tuple[str, ...]:
     spec, runtime = cluster.project.spec, cluster.runtime
     orphans = runtime.orphans()
     nodes = [*(node.name for node in spec.nodes), *orphans]

@@ -13,7 +13,7 @@ from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
 from haop.operations import declared, restart, status
-from haop.project import guard_hold, replacement
+from haop.project import replacement
 from haop.project.replacement import Failure, Replacement, Task
 from haop.system.progress import Progress
 
@@ -40,17 +40,16 @@ def complete(cluster: Cluster, record: Replacement, progress: Progress) -> statu
             _disable_subscriptions(cluster)
         record = replace(record, subscriptions=disabled_subscriptions(cluster))
     replacement.write(project, record := replace(_without(record, Task.START), failures={}))
-    with guard_hold.release(project, record.by):
-        for task in record.tasks:
-            if task is Task.ROUTES or (task is Task.BACKUP and Task.ARCHIVE in record.failures):
-                continue
-            try:
-                warnings += _do(cluster, task, record, progress)
-                record = _without(record, task)
-            except (HaopError, OSError) as error:
-                record = _failed(record, task, error)
-            replacement.write(project, record)
-        refused = {(each.code, each.node): each for each in _refused_writes(cluster, progress)}
+    for task in record.tasks:
+        if task is Task.ROUTES or (task is Task.BACKUP and Task.ARCHIVE in record.failures):
+            continue
+        try:
+            warnings += _do(cluster, task, record, progress)
+            record = _without(record, task)
+        except (HaopError, OSError) as error:
+            record = _failed(record, task, error)
+        replacement.write(project, record)
+    refused = {(each.code, each.node): each for each in _refused_writes(cluster, progress)}
     first = next(iter(refused.values()), None)
     record = _failed(record, Task.ROUTES, HaopError(first.message)) if first else _without(record, Task.ROUTES)
     replacement.write(project, record)

@@ -7,6 +7,7 @@ from haop.cluster import Cluster, orphans
 from haop.cluster.feature import features
 from haop.engines.base import EventCallback, Promotion
 from haop.errors import HaopError, Refused
+from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS
@@ -48,10 +49,11 @@ def execute(
         operation = cluster.engine.failover(to, accept_loss=accept_loss)
         if unconfirmed := sorted({*operation.plan.without} - {*without}):
             raise Refused(f"meanwhile {' and '.join(unconfirmed)} does not answer either", hint="repeat the command")
-        done = operation.run(NO_PROGRESS, note)
-        outcome.detail, outcome.loss = str(done), done.loss
-        for feature in features():
-            feature.after_failover(cluster, done)
+        with guard_hold.hold(cluster.project):
+            done = operation.run(NO_PROGRESS, note)
+            outcome.detail, outcome.loss = str(done), done.loss
+            for feature in features():
+                feature.after_failover(cluster, done)
         if not done.reinstated:
             _await_standbys(cluster, {done.node, *done.fence}, note)
     return done

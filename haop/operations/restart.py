@@ -10,7 +10,7 @@ from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
 from haop.model.settings import ARCHIVE
 from haop.operations import render, sizing, status
-from haop.project import applied
+from haop.project import applied, claims
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -128,7 +128,7 @@ def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None
     with audited(cluster.project, "restart") as outcome:
         outcome.detail = ", ".join(names)
         for name in names:
-            with progress.step(f"restart {name}"):
+            with progress.step(f"restart {name}"), claims.claim(cluster.project, [name]):
                 cluster.runtime.stop(name)
                 cluster.runtime.create({name: services[name]}, progress.step)
                 cluster.runtime.start(services[name])

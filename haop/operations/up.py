@@ -1,6 +1,7 @@
 """`haop up`: bring the cluster up from any state, and verify its replication."""
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from typing import TypeAlias
@@ -8,14 +9,14 @@ from typing import TypeAlias
 from haop.cluster import Cluster, disks, orphans
 from haop.cluster.feature import Feature, features
 from haop.engines.base import Restorable, ignore_event
-from haop.errors import Degraded, HaopError, Refused
+from haop.errors import Degraded, HaopError, PrimaryChanged, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.operations import declared, ending, placement, render, sizing, status, switchover
 from haop.operations import restart as restarts
-from haop.project import applied, intent, load, replacement
+from haop.project import applied, claims, guard_hold, intent, load, replacement
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.system.progress import Progress
@@ -91,7 +92,8 @@ def _up(
     if (moves or removals) and not consent((*moves, *removals)):
         keep = "; to keep these nodes: haop up without --prune" if removals else ""
         raise Refused("not confirmed", hint=f"to confirm: --yes{keep}")
-    if problem := missing_files({node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}):
+    states = {node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}
+    if problem := missing_files(states):
         raise Refused(problem[0], hint=problem[1])
     _kill_intruders(cluster)
     _complete_restore(cluster)
@@ -101,20 +103,22 @@ def _up(
         feature.before_up(cluster)
     cluster.runtime.check(cluster.settings())
     sizing.require_memory(cluster.project.spec)
-    late = {name for feature in features() if feature not in hooks for name in feature.late_sidecars}
-    late |= {name for name, sidecar in cluster.project.spec.sidecars.items() if sidecar.name in late}
-    services = {name: service for name, service in cluster.services().items() if name not in late}
+    services = _services(cluster, hooks)
     engine.check(services)
     if rearrangement:
         rearrangement.run(progress, ignore_event)
     render.write(cluster.project, cluster.stack())
-    if cluster.deployment.has_guard:
-        applied.stage(cluster.project)
-    outdated = cluster.runtime.create(services, progress.step)
-    for feature in features():
-        feature.before_start(cluster, orphan_names)
-    with audited(cluster.project, "up") as outcome, disks.explain_disk_full(cluster):
-        outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
+    new_nodes = [name for name, found in states.items() if found.state is State.ABSENT]
+    with ExitStack() as recorded:
+        with claims.claim(cluster.project, new_nodes, cloning=True):
+            if cluster.deployment.has_guard:
+                applied.stage(cluster.project)
+            outdated = cluster.runtime.create(services, progress.step)
+            for feature in features():
+                feature.before_start(cluster, orphan_names)
+            outcome = recorded.enter_context(audited(cluster.project, "up"))
+            recorded.enter_context(disks.explain_disk_full(cluster))
+            outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
         _clean_up(cluster, progress)
         if prune and orphan_names:
             orphans.remove(cluster, orphan_names, progress)
@@ -148,20 +152,29 @@ def _hooks(*, is_archive_late: bool) -> list[Feature]:
     return [feature for feature in features() if not (is_archive_late and feature.late_sidecars)]
 
 
+def _services(cluster: Cluster, hooks: Sequence[Feature]) -> dict[str, Service]:
+    """All but the late sidecars of the other features."""
+    late = {name for feature in features() if feature not in hooks for name in feature.late_sidecars}
+    late |= {name for name, sidecar in cluster.project.spec.sidecars.items() if sidecar.name in late}
+    return {name: service for name, service in cluster.services().items() if name not in late}
+
+
 def _clean_up(cluster: Cluster, progress: Progress) -> None:
     if intent.read(cluster.project):
-        with progress.step("clean up after the interrupted command"):
+        with progress.step("clean up after the interrupted command"), guard_hold.hold(cluster.project):
             for feature in features():
                 feature.clean_up(cluster)
             intent.clear(cluster.project)
 
 
 def _converge(cluster: Cluster, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool) -> str:
-    """Converge; retry once if a node stopped meanwhile: a killed command may have just signalled it to stop."""
+    """Converge; retry once after a failover, or if a node stopped: a killed command may have just signalled it."""
     running = [node.name for node in cluster.project.spec.nodes if _has_state(cluster, node.name, State.RUNNING)]
     converge = partial(cluster.engine.converge, accept_loss=accept_loss)
     try:
         done = converge(services, progress)
+    except PrimaryChanged:
+        pass
     except HaopError:
         if not any(_has_state(cluster, name, State.STOPPED) for name in running):
             raise
@@ -198,7 +211,8 @@ def _complete_restore(cluster: Cluster) -> None:
     if data and isinstance(engine, Restorable):
         for node in cluster.project.spec.nodes:
             if data.replacing(node.name) and _has_state(cluster, node.name, State.RUNNING):
-                engine.activate_restored_data(node.name, node.name)
+                with guard_hold.hold(cluster.project):
+                    engine.activate_restored_data(node.name, node.name)
 
 
 def _renews_routes(cluster: Cluster) -> bool:

@@ -1,7 +1,8 @@
 """Mutual exclusion between commands and the guard, and pauses of the guard.
 
-The right to move the primary is a kernel lock (`guard/acting` among the records). A command that may stop a primary on
-purpose holds it while it runs; the guard takes it for each action. It is released when its holder exits.
+The right to move the primary is a kernel lock (`guard/acting` among the records). A command holds it while it stops,
+starts or moves a primary; the guard takes it for each action. It is released when its holder exits. A waiter holds
+`guard/next`, and so comes before the guard's next action. For other nodes than the primary, see `claims.py`.
 """
 
 import json
@@ -24,6 +25,7 @@ DOWN, STOPPED, REPLACING = "haop down", "docker stop", "haop upgrade or haop mov
 _WAIT_SECONDS = 120.0
 _PROMOTION_SECONDS = 10.0  # a drill that is itself stopped must not prevent a failover
 _GUARD = "guard"
+_until_primary: dict[Path, ExitStack] = {}  # by project
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +51,7 @@ class Pause:
 
 
 def prepare(project: Project) -> None:
-    """Create the lock file now: later the disk may be full.
+    """Create the lock files now: later the disk may be full.
 
     Raises:
         OSError: it cannot be created.
@@ -57,12 +59,16 @@ def prepare(project: Project) -> None:
     path = ACTING.path(project)
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     path.touch(mode=0o644)
+    _queue_file(path).touch(mode=0o644)
 
 
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
     """For the guard: whether it may act now. While the context is open no command moves the primary."""
-    with locks.locked(project.records.parent, ACTING.path(project), {"command": _GUARD}, keep_file=True) as acquired:
+    if locks.holder(_queue_file(path := ACTING.path(project))):
+        yield False
+        return
+    with locks.locked(project.records.parent, path, {"command": _GUARD}, keep_file=True) as acquired:
         yield acquired is not None
 
 
@@ -73,48 +79,71 @@ def acting(project: Project, seconds: float) -> Iterator[None]:
     Raises:
         DeadlineExceeded: that did not end within so many seconds.
     """
-    with ExitStack() as held:
-        wait_until(
-            lambda: held.enter_context(guard_may_act(project)),
-            deadline=seconds,
-            pause=0.05,
-            waiting_for="a command of haop, or the guard's present action, to end",
-        )
+    waiting_for = "a command of haop, or the guard's present action, to end"
+    with _in_turn(project, ACTING.path(project), {"command": _GUARD}, seconds, waiting_for):
         yield
 
 
-def hold(project: Project, command: str) -> AbstractContextManager[None]:
+def hold(project: Project, command: str | None = None) -> AbstractContextManager[None]:
     """For a command: the guard does not act while the context is open. Waits until its current action has ended.
 
-    The same process may open it again.
+    The same process may open it again. The default name is that of the command which holds the project's lock.
 
     Raises:
         DeadlineExceeded: the guard's action did not end.
     """
-    return ACTING.held(project, command)
+    return ACTING.held(project, command or locks.COMMAND.command(project) or "up")
 
 
-def release(project: Project, command: str) -> AbstractContextManager[None]:
-    """For a command that waits long: the guard may act while the context is open."""
-    return ACTING.released(project, command)
+@contextmanager
+def hold_until_primary(project: Project) -> Iterator[None]:
+    """Like `hold`, for a command that leaves the start of the primary to `haop up`: `note_primary` ends it early."""
+    is_outermost = project.root not in _until_primary
+    try:
+        _until_primary.setdefault(project.root, ExitStack()).enter_context(hold(project))
+        yield
+    finally:
+        if is_outermost:
+            note_primary(project)
+
+
+def note_primary(project: Project) -> None:
+    """The primary accepts writes, so the guard must protect it again."""
+    if held := _until_primary.pop(project.root, None):
+        held.close()
+
+
+def await_action(project: Project) -> None:
+    """Wait until the guard's current action has ended.
+
+    Raises:
+        DeadlineExceeded: it did not.
+    """
+    with hold(project):
+        pass
 
 
 def _acquire(project: Project, path: Path, command: str) -> ExitStack:
     record = {"command": command, "actor": actor(), "since": SYSTEM_CLOCK.now().isoformat()}
+    return _in_turn(project, path, record, _WAIT_SECONDS, "the guard to finish its current act")
 
-    def attempt() -> ExitStack | None:
+
+def _in_turn(project: Project, path: Path, record: Mapping[str, str], seconds: float, waiting_for: str) -> ExitStack:
+    """Take the lock. `flock` has no order of its own: the guard would take it again before a waiter has woken."""
+
+    def take(file: Path) -> ExitStack | None:
         with ExitStack() as opened:
-            lock = locks.locked(project.records.parent, path, record, keep_file=True)
-            acquired = opened.enter_context(lock)
+            acquired = opened.enter_context(locks.locked(project.records.parent, file, record, keep_file=True))
             return opened.pop_all() if acquired else None
 
-    return wait_until(
-        attempt,
-        deadline=_WAIT_SECONDS,
-        pause=0.05,
-        waiting_for="the guard to finish its current act",
-        hint="haop guard status",
-    )
+    def attempt() -> ExitStack | None:
+        if not (taken := take(path)):
+            with suppress(OSError):  # a full disk
+                queue.enter_context(take(_queue_file(path)) or ExitStack())
+        return taken
+
+    with ExitStack() as queue:
+        return wait_until(attempt, deadline=seconds, pause=0.05, waiting_for=waiting_for, hint="haop guard status")
 
 
 ACTING = locks.Reentrant("guard/acting", _acquire)
@@ -150,13 +179,18 @@ def command(project: Project) -> str | None:
     return str(record.get("command")) if record and record.get("command") != _GUARD else None
 
 
+def held_by(project: Project) -> locks.Holder | None:
+    """The command that keeps the guard from acting. A waiter does so only if it was suspended, as by Ctrl-Z."""
+    return locks.Holder.of(holder(project) or locks.holder(_queue_file(ACTING.path(project))))
+
+
 def will_act(project: Project) -> bool:
     """Whether a guard runs and is not paused, so that it acts once no command is running."""
     return locks.holder(lock_file(project)) is not None and not paused(project)
 
 
 def end_guard(project: Project) -> None:
-    """Ask a guard that is a process of this machine to exit. Does not wait: it is idle while this command runs."""
+    """Ask a guard that is a process of this machine to exit. Does not wait: the caller holds it."""
     if record := locks.holder(lock_file(project)):
         pids.send_signal(record["pid"], record.get("process"), signal.SIGTERM)
 
@@ -213,6 +247,10 @@ def down_since(project: Project) -> datetime | None:
 def lock_file(project: Project) -> Path:
     """The lock that the guard holds as long as it runs."""
     return _file(project, "lock")
+
+
+def _queue_file(acting: Path) -> Path:
+    return acting.with_name("next")
 
 
 def _promotion_file(project: Project) -> Path:

@@ -13,10 +13,10 @@ import struct
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from haop.errors import Refused
 from haop.project import Project, actor
@@ -26,6 +26,14 @@ from haop.system.clock import SYSTEM_CLOCK
 _FLOCK = struct.Struct("hhqqi4x")  # struct flock of Linux: type, whence, start, length, process
 
 
+@dataclass(slots=True)
+class _Taken:
+    command: str
+    contexts: int = 0
+    paths: set[Path] = field(default_factory=set)
+    locks: ExitStack = field(default_factory=ExitStack)
+
+
 class Reentrant:
     """A lock among the records that a process may take again: a demo runs commands, a drill uses parts of `up`."""
 
@@ -33,49 +41,34 @@ class Reentrant:
         """`take` gets the project, the lock's file and the command."""
         self._name = name
         self._take = take
-        self._held: dict[Path, tuple[str, set[Path], ExitStack]] = {}  # by project: the command, its files, their locks
+        self._held: dict[Path, _Taken] = {}  # by project
 
     def path(self, project: Project) -> Path:
         return project.records / self._name
 
-    @contextmanager
-    def held(self, project: Project, command: str) -> Iterator[None]:
-        if project.root in self._held:
-            yield
-            return
-        try:
-            self._acquire(project, command)
-            yield
-        finally:
-            self._release(project)
+    def command(self, project: Project) -> str | None:
+        """The command for which this process holds the lock; None if it does not."""
+        return taken.command if (taken := self._held.get(project.root)) else None
 
     @contextmanager
-    def released(self, project: Project, command: str) -> Iterator[None]:
-        """Do without the lock while the context is open, if this process holds it."""
-        if project.root not in self._held:
-            yield
-            return
-        self._release(project)
+    def held(self, project: Project, command: str) -> Iterator[None]:
+        """The lock is released when the last context is closed, in whichever order."""
+        taken = self._held.setdefault(project.root, _Taken(command))
+        taken.contexts += 1
         try:
+            if taken.contexts == 1:
+                self.follow(project)
             yield
         finally:
-            self._acquire(project, command)
+            taken.contexts -= 1
+            if not taken.contexts:
+                self._held.pop(project.root).locks.close()
 
     def follow(self, project: Project) -> None:
         """If this process holds the lock, take it also in the folder to which the records have moved."""
-        if project.root in self._held:
-            command, paths, opened = self._held[project.root]
-            if (path := self.path(project)) not in paths:
-                opened.enter_context(self._take(project, path, command))
-                paths.add(path)
-
-    def _acquire(self, project: Project, command: str) -> None:
-        self._held[project.root] = command, set(), ExitStack()
-        self.follow(project)
-
-    def _release(self, project: Project) -> None:
-        if found := self._held.pop(project.root, None):
-            found[2].close()
+        if (taken := self._held.get(project.root)) and (path := self.path(project)) not in taken.paths:
+            taken.locks.enter_context(self._take(project, path, taken.command))
+            taken.paths.add(path)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,6 +79,14 @@ class Holder:
     command: str
     actor: str
     since: str  # ISO 8601, UTC
+
+    @classmethod
+    def of(cls, record: Mapping[str, Any] | None) -> Self | None:
+        """None unless it is the record of a command."""
+        try:
+            return cls(**{each.name: record[each.name] for each in fields(cls)}) if record else None
+        except KeyError:
+            return None
 
 
 def held(project: Project, command: str) -> AbstractContextManager[None]:
@@ -215,11 +216,7 @@ def require_not_running(project: Project, *commands: str) -> None:
 
 
 def _read_holder(path: Path) -> Holder | None:
-    record = read(path)
-    try:
-        return Holder(**{field.name: record[field.name] for field in fields(Holder)}) if record else None
-    except KeyError:
-        return None
+    return Holder.of(read(path))
 
 
 def _refusal(holder: Holder | None, now: datetime) -> Refused:

@@ -98,13 +98,14 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
     """Clone, stop the old nodes, convert. Returns the time at which writes stopped."""
     old, new, node = conversion.old, conversion.new, conversion.node
     with ExitStack() as running:
-        with guard_hold.release(old.project, "upgrade"), progress.step(f"clone {node}; the cluster serves") as say:
+        with progress.step(f"clone {node}; the cluster serves") as say:
             conversion.prepare()
             with databases.primary(old) as link:  # the slot ends with the session, also if haop is killed
                 link.execute("SELECT pg_create_physical_replication_slot(%s, true, true)", [CLONE])
                 clone = running.enter_context(conversion.clone(say, final=True))
                 clone.until("following")
                 _catch_up(old, node)
+        running.enter_context(guard_hold.hold(old.project))
         if rehearsal.whole_primary(old) != node:
             raise HaopError("the primary has changed meanwhile")
         with progress.step("checkpoint; the clone catches up"):
@@ -290,7 +291,7 @@ def _stop_nodes(cluster: Cluster, note: Callable[[str, str], None]) -> None:
 
 def finish(cluster: Cluster, begun: Record, progress: Progress) -> None:
     """Delete the data of the version that does not run."""
-    with audited(cluster.project, "upgrade --finish") as outcome, guard_hold.release(cluster.project, "upgrade"):
+    with audited(cluster.project, "upgrade --finish") as outcome:
         outcome.detail = f"deleted {begun.unused_data}"
         begun = record.write(cluster.project, begun, Phase.FINISHING)
         for node in cluster.project.spec.nodes:

@@ -13,7 +13,7 @@ from haop.model.config.spec import node_image
 from haop.model.server import version
 from haop.operations import render, restart, status, up
 from haop.postgres.connection import connected
-from haop.project import guard_hold, relation
+from haop.project import relation
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, record
@@ -138,14 +138,13 @@ def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
     cluster.runtime.check(cluster.settings())
     new, primary = configuration.cluster_with(cluster.project, after), whole_primary(cluster)
     pending = record.read_minor(cluster.project)
-    with guard_hold.release(cluster.project, "upgrade"):
-        choice = _Choice(new, new)
-        if new.deployment.in_containers:  # a repeat completes the upgrade, and does not begin the next one
-            choice = _choose_image(cluster, new, primary, progress, may_pull=pending is None)
-        new, image, base = choice.new, choice.image, choice.base
-        names = databases.names(cluster)
-        uses = {node.name: collations.uses(cluster, node.name, names) for node in cluster.project.spec.nodes}
-        offer = _examine(cluster, choice.tried, primary, progress)
+    choice = _Choice(new, new)
+    if new.deployment.in_containers:  # a repeat completes the upgrade, and does not begin the next one
+        choice = _choose_image(cluster, new, primary, progress, may_pull=pending is None)
+    new, image, base = choice.new, choice.image, choice.base
+    names = databases.names(cluster)
+    uses = {node.name: collations.uses(cluster, node.name, names) for node in cluster.project.spec.nodes}
+    offer = _examine(cluster, choice.tried, primary, progress)
     there = {(each.provider, each.locale): found for each, found in offer.changed_collations}
 
     def new_version(use: Collation) -> str | None:
@@ -200,8 +199,7 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
         configuration.write(project, configuration.current(project.spec))
         new.runtime.follow_tag()
         _roll(found, progress)
-        with guard_hold.release(project, "upgrade"):
-            _rebuild(found, progress)
+        _rebuild(found, progress)
         outcome.detail += f"; rebuilt {len(found.indexes)} indexes" if found.indexes else ""
         record.write_minor(project, None)
     return status.observe(new), [*found.warnings, *databases.update_extensions(new, agreed=False)]

@@ -102,29 +102,28 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
     """
     after, by_dump = target.programs, target.by_dump
     new, node = configuration.cluster_with(old.project, after), whole_primary(old)
-    with guard_hold.release(old.project, "upgrade"):
-        if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
-            old.engine.prepare_upgrade(progress)
-        jobs.get_programs(new, progress)
-        folder.require_mounted(old)
-        up.require_startable(new)
-        source = databases.examine(old)
-        _require_convertible(old, new, source, target)
-        dependents = _dependents(old, target, progress)
-        indexes = [each for each in dependents if each.kind == "index" and not by_dump]
-        conversion = Conversion(old=old, new=new, node=node, source=source, target=target, indexes=indexes)
-        disk_bytes = _require_disk(conversion)
-        try:
-            with progress.step(f"examine PostgreSQL {after.postgres}"):
-                offer = conversion.prepare()
-                _require_same_contents(conversion, offer)
-            clone_seconds, convert_seconds, differing = _timed(conversion, progress)
-        except StepFailed as error:
-            message = f"the rehearsal failed; the cluster is unchanged: {error.message}"
-            raise Refused(message, hint=_remedy(conversion, error)) from error
-        finally:
-            conversion.discard()
-        computed = stored_results.computed_again(old) if by_dump else []
+    if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
+        old.engine.prepare_upgrade(progress)
+    jobs.get_programs(new, progress)
+    folder.require_mounted(old)
+    up.require_startable(new)
+    source = databases.examine(old)
+    _require_convertible(old, new, source, target)
+    dependents = _dependents(old, target, progress)
+    indexes = [each for each in dependents if each.kind == "index" and not by_dump]
+    conversion = Conversion(old=old, new=new, node=node, source=source, target=target, indexes=indexes)
+    disk_bytes = _require_disk(conversion)
+    try:
+        with progress.step(f"examine PostgreSQL {after.postgres}"):
+            offer = conversion.prepare()
+            _require_same_contents(conversion, offer)
+        clone_seconds, convert_seconds, differing = _timed(conversion, progress)
+    except StepFailed as error:
+        message = f"the rehearsal failed; the cluster is unchanged: {error.message}"
+        raise Refused(message, hint=_remedy(conversion, error)) from error
+    finally:
+        conversion.discard()
+    computed = stored_results.computed_again(old) if by_dump else []
     newer = ((name, version, offer.extensions[name]) for name, version in sorted(source.extensions))
     recomputed = {"index", *(("generated column", "materialised view", "partition key of") if by_dump else ())}
     stale = [
@@ -152,11 +151,10 @@ def renewed(conversion: Conversion, progress: Progress) -> Conversion:
         Refused: it is not whole.
     """
     old = conversion.old
-    with guard_hold.release(old.project, "upgrade"):
-        if guard_hold.will_act(old.project):
-            with suppress(DeadlineExceeded):
-                wait_until(lambda: _is_whole(old), deadline=_REJOIN_SECONDS, pause=0.2, waiting_for="the standbys")
-        found = [] if conversion.target.by_dump else _dependents(old, conversion.target, progress)
+    if guard_hold.will_act(old.project):
+        with suppress(DeadlineExceeded):
+            wait_until(lambda: _is_whole(old), deadline=_REJOIN_SECONDS, pause=0.2, waiting_for="the standbys")
+    found = [] if conversion.target.by_dump else _dependents(old, conversion.target, progress)
     return replace(conversion, node=whole_primary(old), indexes=[each for each in found if each.kind == "index"])
 
 

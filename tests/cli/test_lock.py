@@ -173,16 +173,16 @@ def test_lock_in_a_project_of_another_user(shop: Cluster, other_user: dict[str, 
 
 
 @pytest.mark.quick
-def test_ctrl_c_while_reacquiring_the_guard_hold_is_no_error(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    project = support.make_project(folder / "shop").project
-    guard_hold.prepare(project)
-
-    def interrupted(*_: object, **__: object) -> None:
+def test_ctrl_c_while_waiting_for_the_guard_leaves_no_hold(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupted(attempt, **_: object) -> None:
+        attempt()
         raise KeyboardInterrupt
 
-    with pytest.raises(KeyboardInterrupt), guard_hold.hold(project, "up"), guard_hold.release(project, "up"):
-        monkeypatch.setattr(guard_hold, "wait_until", interrupted)
-    assert guard_hold.reason(project) is None
+    monkeypatch.setattr(guard_hold, "wait_until", interrupted)
+    with guard_hold.guard_may_act(shop.project), pytest.raises(KeyboardInterrupt):
+        guard_hold.await_action(shop.project)
+    with guard_hold.guard_may_act(shop.project) as allowed:
+        assert (allowed, guard_hold.ACTING.command(shop.project)) == (True, None)
 
 
 def unfinished(shop: Cluster) -> list[tuple[str, str]]:

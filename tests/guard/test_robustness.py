@@ -10,7 +10,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -26,7 +25,7 @@ from haop.guard.probes import ProbeConnection, Probes, try_connect
 from haop.guard.problems import Problems
 from haop.operations import status
 from haop.operations.up import up
-from haop.project import intent
+from haop.project import guard_hold, intent
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
@@ -129,17 +128,18 @@ def test_actions_without_end_leave_the_lock_to_a_waiting_command(shop, monkeypat
     again, actions = CleanUp(support.primary_of(shop), 1), []
 
     def clean_up(*_):
-        begun = time.monotonic()
+        actions.append(time.monotonic())
         time.sleep(0.3)
-        actions.append((begun, time.monotonic()))
 
-    monkeypatch.setattr("haop.guard.loop._TURN_SECONDS", 0.5)
     monkeypatch.setattr("haop.guard.loop.decide", lambda *_: again)
     monkeypatch.setattr(Actions, "clean_up", clean_up)
     with guard_in_process(Cluster.of(shop.project)):
-        wait_until(lambda: len(actions) > 6, deadline=60, waiting_for="the actions")
-    gaps = [begun - ended for (_, ended), (begun, _) in pairwise(actions)]
-    assert all(max(pair) >= 0.2 for pair in pairwise(gaps)), gaps
+        for _ in range(3):
+            actions.clear()
+            wait_until(lambda: actions, deadline=60, waiting_for="an action")
+            before = len(actions)
+            with guard_hold.hold(shop.project):
+                assert len(actions) <= before + 1  # one may begin before the command waits
 
 
 @only_local  # the lock and the process are the same on both runtimes

@@ -38,11 +38,9 @@ def test_no_volume_is_read_while_no_node_runs(stopped):
     assert (watcher.is_stopped(), docker.states_read) == (True, 0)
 
 
-def test_the_lock_stays_free_for_a_second_after_a_slow_check(stopped):
+def test_the_pause_ends_once_all_nodes_run(stopped):
     watcher, docker = stopped
     docker.running = {"db1"}
-    assert (watcher.is_stopped(), docker.states_read) == (True, 2)
-    docker.running, docker.now = {"db1", "db2"}, docker.now + 0.9
-    assert (watcher.is_stopped(), docker.states_read, watcher.is_recorded()) == (True, 2, True)
-    docker.now += 0.2
-    assert (watcher.is_stopped(), docker.states_read, watcher.is_recorded()) == (True, 4, False)
+    assert (watcher.is_stopped(), watcher.is_recorded()) == (True, True)
+    docker.running = {"db1", "db2"}
+    assert (watcher.is_stopped(), watcher.is_recorded()) == (True, False)

@@ -172,6 +172,7 @@ def _replace_data(
 ) -> None:
     from haop.adoption.request import replace_data
 
-    replace_data(open_cluster(ctx, changing=f"adopt {action}"), action, named, Terminal(yes), dry_run=dry_run)
+    cluster = open_cluster(ctx, changing=f"adopt {action}", replacing=action != "--afresh")
+    replace_data(cluster, action, named, Terminal(yes), dry_run=dry_run)
     document = {"schema": "haop.adopt.data/1", "action": action.removeprefix("--"), "done": not dry_run}
     show(Result(document=document), as_json)

@@ -77,7 +77,7 @@ def up(
     hint = "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore"
     if not from_backup and (to_time or to_name or to_lsn or line):
         raise Refused("a target and --line are options of --from-backup", hint=hint)
-    cluster = open_cluster(ctx, changing="up")
+    cluster = open_cluster(ctx, changing="up", replacing=from_backup)
     if accept_loss and not (from_backup or cluster.project.spec.hosts):
         raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
     show(results.before_first_up(cluster.project))

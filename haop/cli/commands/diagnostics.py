@@ -124,15 +124,16 @@ def doctor(
       haop doctor --json | jq '.checks[] | select(.outcome == "found")'
     """
     from haop.cli.output.doctor import fix_line, result
+    from haop.cluster import command_lock
     from haop.doctor.examination import apply_fixes, examine
-    from haop.project import locks, unfinished
+    from haop.project import unfinished
 
     project = load_project(ctx)
     unfinished.require_allowed(project, "doctor")
     if not fix:
         show(result(examine(project), ()), as_json)
         return
-    ctx.with_resource(locks.held(project, "doctor --fix"))  # another command could be changing what is examined
+    ctx.with_resource(command_lock.held(project, None, "doctor --fix"))  # another one could change what is examined
     examination, done = apply_fixes(
         project,
         examine(project),

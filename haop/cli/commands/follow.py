@@ -118,6 +118,8 @@ def promote(
         terminal.confirm_in_person(plan.question)
     elif plan.question:
         terminal.confirm(plan.question)
+    if plan.needs_word:
+        promotion.require_still_silent(cluster)
     show(results.promoted(*promotion.run(cluster, plan, terminal), plan), as_json)
 
 
@@ -137,7 +139,7 @@ def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = Fal
     from haop.cli.output.follow import drilled
     from haop.follow.drill import run
 
-    show(drilled(run(open_cluster(ctx, changing="drill follower", guarded=True), Terminal())), as_json)
+    show(drilled(run(open_cluster(ctx, changing="drill follower"), Terminal())), as_json)
 
 
 def _serve(ctx: typer.Context, text: str) -> None:

@@ -180,7 +180,7 @@ def offer_install(ctx: typer.Context) -> None:
     project = cluster.project
     if not (cluster.guarded and boot.should_offer(project)):
         return
-    ctx.close()  # releases the command's locks: the guard is idle under them, and the answer may take hours
+    ctx.close()  # releases the command's locks: the answer may take hours
     question = "\nAfter a reboot there is no failover and no alert until the guard runs. Start the guard at boot?"
     try:
         agreed = typer.confirm(question, default=True, err=True)

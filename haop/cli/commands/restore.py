@@ -93,7 +93,7 @@ def restore(
     """
     target = parse_target(to_time, to_name, to_lsn, latest=latest)
     partial = bool(table or schema) or database is not None or username is not None
-    cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore", guarded=True)
+    cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore")
     if partial:
         from haop.backup.selection import parse_selection
 

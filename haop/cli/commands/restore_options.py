@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli import values
-from haop.cli.dialogue import Terminal
+from haop.cli.dialogue import Terminal, prompt
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ def _ask_line(lines: "Sequence[Lineage]", *, yes: bool) -> "Lineage":
         raise Refused(
             "which line is to be restored?", hint=f"repeat the command with --line {' or --line '.join(by_name)}"
         )
-    typed = typer.prompt("Restore which line", default=likely.name if likely else None, err=True).strip()
+    typed = prompt("Restore which line", default=likely.name if likely else None)
     if typed not in by_name:
         raise Refused(f"there is no line {typed!r}; nothing was changed", hint=f"lines: {', '.join(by_name)}")
     return by_name[typed]

@@ -194,7 +194,7 @@ def rebuild(
     """
     from haop.cli.output import roles as results
 
-    cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}", guarded=True)
+    cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}")
     if cluster.project.spec.follows:
         from haop.follow.request import plan_rebuild, rebuild
     else:

@@ -73,7 +73,7 @@ def remove(
     from haop.cli.output.salvage import description, removed
     from haop.operations import salvage
 
-    project = open_cluster(ctx, changing="salvage remove", guarded=True).project
+    project = open_cluster(ctx, changing="salvage remove").project
     if bool(names) == bool(older):
         raise Refused("give either names or --older", hint="haop salvage list")
     kept = salvage.select_folders(project, names) if names else _older(salvage.list_folders(project), older or "")

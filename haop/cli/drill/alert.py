@@ -53,7 +53,7 @@ def alert(
     from haop.cli.output.drill_results import alerts
     from haop.drills import alert_request
 
-    cluster, terminal = open_cluster(ctx, changing="drill", guarded=True), Terminal(yes)
+    cluster, terminal = open_cluster(ctx, changing="drill"), Terminal(yes)
     chosen = alert_request.choose(cluster, names or [], heartbeat=heartbeat)
     if not heartbeat:
         alert_request.confirm(cluster, chosen, terminal, allow_production=allow_production)

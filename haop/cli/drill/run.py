@@ -141,7 +141,7 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
     outputs.check(options.output)
     options.check()
     wanted = Plan(drills=drills, repeat=options.repeat, seed=options.seed, options=options.drill_options())
-    cluster, terminal = open_cluster(ctx, changing="drill", guarded=True), Terminal(options.yes)
+    cluster, terminal = open_cluster(ctx, changing="drill"), Terminal(options.yes)
     request.prepare(cluster, terminal, allow_production=options.allow_production)
     plan = request.possible(cluster, wanted, skip_others=all_possible)
     first = request.confirm(cluster, plan, options.max_outage, terminal)

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 
 from haop.engines import primary_setup
@@ -20,7 +20,7 @@ from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, connected
 from haop.postgres.settings import with_user
-from haop.project import guard_hold, intent
+from haop.project import claims, guard_hold, intent
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -99,11 +99,17 @@ def converge(members: Members, services: Mapping[str, Service], progress: Progre
         DeadlineExceeded: a step took too long; the next call continues from there.
     """
     primary_setup.restore_access(members)
-    if begun := intent.read(members.project):
-        with progress.step(f"recover from the interrupted {begun.action} of {begun.node}"):
-            recovery.recover(members, begun.node)
-    plan = _survey(members)
-    _Converging(members, services, progress).run(plan)
+    converging = _Converging(members, services, progress)
+    with ExitStack() as claimed:
+        with guard_hold.hold(members.project):
+            if begun := intent.read(members.project):
+                with progress.step(f"recover from the interrupted {begun.action} of {begun.node}"):
+                    recovery.recover(members, begun.node)
+            plan = _survey(members)
+            converging.begin(plan)
+            claimed.enter_context(claims.claim(members.project, plan.rejoin, cloning=True))
+        converging.complete(plan)
+    converging.verify()
     return plan
 
 
@@ -116,7 +122,8 @@ class _Converging:
         self.nodes = frozenset(node.name for node in members.spec.nodes)
         self.skipped: set[str] = set()  # not awaited: nodes that need a rebuild, and delayed standbys
 
-    def run(self, plan: Plan) -> None:
+    def begin(self, plan: Plan) -> None:
+        """Start the primary, unless it runs."""
         self.reconnect_networks()
         for name in plan.resume:
             with self.progress.step(f"unpause {name}"):
@@ -124,15 +131,20 @@ class _Converging:
         self.skipped |= {*plan.left}
         if plan.primary:
             self.start_primary(plan.primary)
+
+    def complete(self, plan: Plan) -> None:
+        project = self.members.project
         primary_setup.restore_access(self.members)
-        self.require_one_primary()
-        recovery.repoint_standbys(self.members)
+        self.await_primary()
+        with guard_hold.hold(project):  # both would spoil a promotion
+            self.require_one_primary()
+            recovery.repoint_standbys(self.members)
+        guard_hold.note_primary(project)
         with self.progress.step("set up roles and slots"):
             self.set_up_primary()
         self.start_standbys(plan.standbys)
         for name in plan.rejoin:
             self.rejoin(name)
-        self.verify()
 
     def reconnect_networks(self) -> None:
         """Reconnect nodes that an interrupted drill or an operator disconnected from the network."""
@@ -179,7 +191,8 @@ class _Converging:
         title += f"start {', '.join(sidecars)}; " if sidecars else ""
         with self.progress.step(f"{title}set up the database"), self.stopped_on_error(empty):
             # Running nodes, too: from now on Docker may restart them.
-            self.start((*names, *sidecars, *(name for name in self.nodes if self.is_running(name))))
+            with claims.claim(self.members.project, (*names, *sidecars)):
+                self.start((*names, *sidecars, *(name for name in self.nodes if self.is_running(name))))
             primary_setup.make_database(self.members)
             if self.members.spec.zero_loss or self.members.spec.sync_strict:
                 sync_standbys.restore(self.members)  # clones may take hours
@@ -227,15 +240,14 @@ class _Converging:
 
     def await_clones(self, names: tuple[str, ...]) -> None:
         """Wait until each clone answers or has exited."""
-        with guard_hold.release(self.members.project, "up"):
-            wait_until(
-                lambda: have_started(self.members, names),
-                deadline=REJOIN_SECONDS,
-                pause=0.05,
-                waiting_for=f"{', '.join(names)} to be cloned",
-                hint="haop logs",
-                progress=lambda: self.members.work(*names),
-            )
+        wait_until(
+            lambda: have_started(self.members, names),
+            deadline=REJOIN_SECONDS,
+            pause=0.05,
+            waiting_for=f"{', '.join(names)} to be cloned",
+            hint="haop logs",
+            progress=lambda: self.members.work(*names),
+        )
 
     def verify(self) -> None:
         standbys = self.nodes - {primary_setup.primary_of(self.members), *self.skipped}
@@ -268,7 +280,7 @@ class _Converging:
         """The suffix of a step's title that names the nodes that are not awaited."""
         return f", except {', '.join(sorted(self.skipped))}" if self.skipped else ""
 
-    def require_one_primary(self) -> None:
+    def await_primary(self) -> None:
         if not self._is_primary_known():
             with self.progress.step("wait for the primary to start"):
                 wait_until(
@@ -279,6 +291,8 @@ class _Converging:
                     hint="haop status, then haop logs",
                     progress=self.members.work_of_all,
                 )
+
+    def require_one_primary(self) -> None:
         observed = self.members.observe()
         primaries = observed.primaries
         if len(primaries) != 1:

@@ -26,7 +26,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
-from haop.project import guard_hold, losses
+from haop.project import losses
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import WorkProbe
@@ -196,8 +196,7 @@ class Rebuild:
     def run(self, progress: Progress, note: EventCallback) -> str:
         """Rebuild. Returns what the node script decided."""
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
-        # The guard would start a stopped node, too.
-        with guard_hold.hold(self._members.project, "rebuild"), progress.step(title):
+        with progress.step(title):
             rejoin.Rebuild(self._members, self._node).run(note)
             sync_standbys.restore(self._members)
         return self._members.last_decision(self._node, begun)

@@ -4,7 +4,7 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from haop.engines.streaming.members import Members
-from haop.errors import HaopError, NoPrimary
+from haop.errors import HaopError, NoPrimary, PrimaryChanged
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
@@ -54,13 +54,16 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
     not change which standbys are synchronous.
 
     Raises:
-        NoPrimary: there has been none for some seconds. The guard does not replace it while a command runs.
+        NoPrimary: there has been none for some seconds.
+        PrimaryChanged: one of them was promoted.
     """
     primary_seen = SYSTEM_CLOCK.monotonic()
 
     def streaming() -> ClusterStatus | None:
         nonlocal primary_seen
         status, now = members.observe(), SYSTEM_CLOCK.monotonic()
+        if status.primary and status.primary.name in names:
+            raise PrimaryChanged(status.primary.name)
         if status.primaries or status.refusing_primary or _primary_is_starting(members, status):
             primary_seen = now
         elif now - primary_seen > _NO_PRIMARY_SECONDS:

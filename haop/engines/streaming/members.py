@@ -35,7 +35,7 @@ from haop.postgres import control, replication
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.settings import with_endpoint
-from haop.project import Project, Secrets, applied
+from haop.project import Project, Secrets, applied, claims
 from haop.runtimes.base import STOP_SECONDS, Data, Runtime
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
@@ -427,6 +427,7 @@ def stopped(
     Raises:
         HaopError: it is still running.
     """
+    assert claims.may_stop(members.project, name), f"the guard would take the stop of {name} for a failure"
     final_since: float | None = None
     dead = False
 

@@ -1,7 +1,7 @@
 """Makes a node a standby of the primary: by a rewind (rejoin), or by a new clone (rebuild)."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Rejoining
 from haop.engines.streaming import sync_standbys, unconfirmed_standbys
@@ -11,7 +11,7 @@ from haop.errors import HaopError, Refused
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, put_back_error
-from haop.project import guard_hold
+from haop.project import claims, guard_hold
 from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = _FOLLOW_SECONDS = 300.0
@@ -23,15 +23,16 @@ def rejoin(members: Members, node: str, note: EventCallback) -> None:
     if members.data.rebuilding(node):
         Rebuild(members, node).run(note)
         return
-    status = members.observe()
-    primary = members.primary_for(status, node)
-    if status.streams(node):
-        return
-    if isinstance(status.node(node), Reachable) and not members.needs_rewind(status, node):
-        members.repoint(node, primary)
-    elif isinstance(status.node(node), Reachable) or not members.data.rejoining(node):
-        _restart(members, status, node)
-        note("started", node)
+    with claims.claim(members.project, [node]):
+        status = members.observe()
+        primary = members.primary_for(status, node)
+        if status.streams(node):
+            return
+        if isinstance(status.node(node), Reachable) and not members.needs_rewind(status, node):
+            members.repoint(node, primary)
+        elif isinstance(status.node(node), Reachable) or not members.data.rejoining(node):
+            _restart(members, status, node)
+            note("started", node)
     status = await_streaming(members, frozenset({node}), REJOIN_SECONDS)
     members.drop_slots_of_standby(node)
     waits = status.replay_hold(node)
@@ -134,6 +135,27 @@ class Rebuild:
             NoPrimary: there is no primary to clone.
             HaopError: the clone failed, or the node does not stream after it.
         """
+        project = self._members.project
+        with claims.claim(project, [self._node], cloning=True), ExitStack() as cleanup:
+            with claims.claim(project, [self._node]):
+                primary = self._start_clone(cleanup, note)
+            self._await_clone()
+            wait_until(
+                self._answers,
+                deadline=_ANSWER_SECONDS,
+                pause=0.05,
+                waiting_for=f"{self._node} to answer",
+                hint=f"haop logs --node {self._node}",
+                progress=lambda: self._members.work(self._node),
+            )
+        note("cloned", self._node)
+        self._runtime.start(self._members.services()[self._node])  # from now on Docker may restart it
+        await_streaming(self._members, frozenset({self._node}), _FOLLOW_SECONDS)
+        self._members.drop_slots_of_standby(self._node)
+        note(f"streams from {primary}", self._node)
+
+    def _start_clone(self, cleanup: ExitStack, note: EventCallback) -> str:
+        """Returns the primary."""
         status = self._members.observe()
         primary = self._members.primary_for(status, self._node)
         state = status.node(self._node).service.state
@@ -142,28 +164,16 @@ class Rebuild:
             self._take_down(status)
             note("stopped", self._node)
             if self._members.sync:  # a clone from a backup begins with less WAL than the node has confirmed
-                unconfirmed_standbys.doubt(self._members.project, primary)
+                with guard_hold.hold(self._members.project):  # the guard changes the same record
+                    primary = self._members.primary_for(self._members.observe(), self._node)
+                    unconfirmed_standbys.doubt(self._members.project, primary)
                 sync_standbys.restore(self._members)
-        with self._restored_on_error(start_again=state in {State.RUNNING, State.PAUSED}):
-            if not is_cloning:  # else the clone may be complete by now, and nothing would remove a new marker
-                self._members.data.readmit(self._node, rebuild=True)
-            self._runtime.start(self._members.services()[self._node])
-            note(f"clones {primary}", self._node)
-            with guard_hold.release(self._members.project, "rebuild"):  # the clone may take hours
-                self._await_clone()
-                wait_until(
-                    self._answers,
-                    deadline=_ANSWER_SECONDS,
-                    pause=0.05,
-                    waiting_for=f"{self._node} to answer",
-                    hint=f"haop logs --node {self._node}",
-                    progress=lambda: self._members.work(self._node),
-                )
-        note("cloned", self._node)
-        self._runtime.start(self._members.services()[self._node])  # from now on Docker may restart it
-        await_streaming(self._members, frozenset({self._node}), _FOLLOW_SECONDS)
-        self._members.drop_slots_of_standby(self._node)
-        note(f"streams from {primary}", self._node)
+        cleanup.enter_context(self._restored_on_error(start_again=state in {State.RUNNING, State.PAUSED}))
+        if not is_cloning:  # else the clone may be complete by now, and nothing would remove a new marker
+            self._members.data.readmit(self._node, rebuild=True)
+        self._runtime.start(self._members.services()[self._node])
+        note(f"clones {primary}", self._node)
+        return primary
 
     def _take_down(self, status: ClusterStatus) -> None:
         if self._members.role_on_disk(self._node) is Role.PRIMARY:

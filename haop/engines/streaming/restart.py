@@ -8,12 +8,13 @@ from haop.engines.nodes import verify_replay
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members, stop_cleanly
 from haop.engines.streaming.switchover import Switchover
-from haop.errors import HaopError, Refused
+from haop.errors import HaopError, PrimaryChanged, Refused
 from haop.model import external_files
 from haop.model.service import State
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus, Reachable, no_primary_error
 from haop.postgres import settings
+from haop.project import claims, guard_hold
 from haop.project.audit import record
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -131,26 +132,34 @@ def _verify_replay(members: Members, standbys: frozenset[str]) -> None:
 
 
 def _restart(members: Members, name: str, progress: Progress, note: EventCallback = ignore_event) -> None:
+    is_outdated = name in members.runtime.create(members.services(), progress.step)  # it may pull an image
     observed = members.observe()
-    node = observed.node(name)
+    if is_outdated:
+        external_files.require_own_data(members.spec, observed, {name})
     if not members.may_be_primary(name):
         with progress.step(f"restart {name}"):
-            _stop_and_start(members, name, progress)
+            with claims.claim(members.project, [name]):
+                if members.may_be_primary(name):
+                    raise PrimaryChanged(name)
+                _stop_and_start(members, name, progress, recreate=is_outdated)
             await_streaming(members, frozenset({name}), REJOIN_SECONDS)
         return
     with progress.step(f"restart {name}, the primary"):
-        if isinstance(node, Reachable):
+        if isinstance(observed.node(name), Reachable):
             work.checkpoint(members.runtime, name, members.accounts.admin)
-        note("stopping", name)
-        _stop_and_start(members, name, progress)
-        wait_until(
-            lambda: _accepts_writes(members, name),
-            deadline=_START_SECONDS,
-            pause=0.02,
-            waiting_for=f"{name} to accept writes",
-            hint=f"haop logs --node {name}",
-            progress=lambda: members.work(name),
-        )
+        with guard_hold.hold(members.project):
+            if not members.may_be_primary(name):
+                raise PrimaryChanged(_primary(members))
+            note("stopping", name)
+            _stop_and_start(members, name, progress, recreate=is_outdated)
+            wait_until(
+                lambda: _accepts_writes(members, name),
+                deadline=_START_SECONDS,
+                pause=0.02,
+                waiting_for=f"{name} to accept writes",
+                hint=f"haop logs --node {name}",
+                progress=lambda: members.work(name),
+            )
         followers = frozenset(standby.name for standby in observed.standbys if observed.streams(standby.name))
         await_streaming(members, followers, REJOIN_SECONDS)
 
@@ -163,14 +172,10 @@ def _accepts_writes(members: Members, name: str) -> bool:
     return node in observed.primaries
 
 
-def _stop_and_start(members: Members, name: str, progress: Progress) -> None:
-    """Restart a node with the current haop.toml."""
+def _stop_and_start(members: Members, name: str, progress: Progress, *, recreate: bool) -> None:
     services = members.services()
-    outdated = members.runtime.create(services, progress.step)
-    if name in outdated:
-        external_files.require_own_data(members.spec, members.observe(), {name})
     stop_cleanly(members, name)
-    if name in outdated:
+    if recreate:
         members.runtime.create(services, progress.step)
     members.runtime.start(services[name])
 

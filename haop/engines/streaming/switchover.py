@@ -11,12 +11,12 @@ from haop.engines.streaming import promotions, recovery, sync_standbys
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members, shutdown_checkpoint, stopped
 from haop.engines.streaming.rejoin import rejoin
-from haop.errors import HaopError, Refused
+from haop.errors import HaopError, PrimaryChanged, Refused
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.model.status import Reachable
+from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import replication
-from haop.project import intent
+from haop.project import claims, guard_hold, intent
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -67,15 +67,25 @@ class Switchover:
                 self.catch_up()
             except HaopError as error:
                 raise _refusal(error) from error
-        if not (outer_intent := intent.read(project)):  # a drill's record also says how to repair this
-            intent.begin(project, "switchover", self.plan.old)
-        with progress.step(f"stop {self.plan.old}, promote {self.plan.new}"):
-            try:
-                self.hand_over()
-            except BaseException:
-                if not outer_intent and members.observe().primary:
-                    intent.clear(project)
-                raise
+        with ExitStack() as claimed:
+            with guard_hold.hold(project):
+                claimed.enter_context(claims.claim(project, [self.plan.old]))
+                if not (outer_intent := intent.read(project)):  # a drill's record also says how to repair this
+                    intent.begin(project, "switchover", self.plan.old)
+                with progress.step(f"stop {self.plan.old}, promote {self.plan.new}"):
+                    try:
+                        self.hand_over()
+                    except BaseException:
+                        if not outer_intent and members.observe().primary:
+                            intent.clear(project)
+                        raise
+            held_standbys = self._restore_standbys(progress, note)
+        if not outer_intent:
+            intent.clear(project)
+        return held_standbys
+
+    def _restore_standbys(self, progress: Progress, note: EventCallback) -> tuple[str, ...]:
+        members = self._members
         with progress.step(f"{self.plan.old} follows {self.plan.new}"):
             if self._is_restart:
                 self._runtime.create(members.services(), progress.step)
@@ -83,8 +93,6 @@ class Switchover:
             standbys = frozenset(node.name for node in members.spec.nodes) - {self.plan.new}
             followed = await_streaming(members, standbys, REJOIN_SECONDS)
             sync_standbys.restore(members)
-        if not outer_intent:
-            intent.clear(project)
         return followed.held_standbys
 
     def catch_up(self) -> None:
@@ -110,6 +118,7 @@ class Switchover:
             HaopError: the standby was not promoted; the old primary accepts writes again.
         """
         status, data, old = self._members.observe(), self._members.data, self.plan.old
+        self._require_same_primary(status)
         try:
             with self._members.connected(self.plan.new) as standby, ExitStack() as cleanup:
                 self._note("stopping", old)
@@ -158,11 +167,16 @@ class Switchover:
 
     def _has_almost_caught_up(self) -> bool:
         status = self._members.observe()
+        self._require_same_primary(status)
         node = status.node(self.plan.new)
         if not isinstance(node, Reachable):
             raise HaopError(f"{self.plan.new} does not answer: {node.reason}", hint="haop status")
         lag = status.lag_bytes(node)
         return status.streams(self.plan.new) and lag is not None and lag <= MAX_LAG_BYTES
+
+    def _require_same_primary(self, status: ClusterStatus) -> None:
+        if status.primary and status.primary.name != self.plan.old:
+            raise PrimaryChanged(status.primary.name)
 
     def _require_end_at(self, last: Lsn) -> None:
         """Check that the fenced primary has written no WAL since it stopped: it may have been started again."""

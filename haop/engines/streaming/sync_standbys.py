@@ -34,6 +34,7 @@ from haop.model.settings import ARCHIVE, eligible_sync_names, quorum
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import observe, replication
 from haop.postgres.connection import BoundedConnection, Login, connected
+from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
@@ -255,8 +256,11 @@ def restore(members: Members) -> None:
     archives = [name for name in archives if members.runtime.state(name).state is State.RUNNING]
 
     def all_confirmed() -> bool:
-        status, now = members.observe(), SYSTEM_CLOCK.monotonic()
-        standbys.reconcile(status, now, steady=0.0, degrade=math.inf)
+        with guard_hold.hold(members.project):  # the guard changes the same record
+            status, now = members.observe(), SYSTEM_CLOCK.monotonic()
+            standbys.reconcile(status, now, steady=0.0, degrade=math.inf)
+        if not status.primary:
+            return True
         return standbys.complete(status, [ARCHIVE] if archives and now - begun < _CONNECTING_SECONDS else [])
 
     with suppress(DeadlineExceeded):

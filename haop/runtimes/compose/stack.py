@@ -13,7 +13,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
 from haop.model.service import Service
-from haop.project import ENV, Project, applied, guard_hold, locks, records
+from haop.project import ENV, Project, applied, claims, guard_hold, locks, records
 from haop.project.placement import HOMES, NotPlaced, Placement
 from haop.runtimes.base import Step
 from haop.runtimes.compose import bundle, logs, preflight
@@ -84,7 +84,10 @@ class ContainerCreator:
                 self._build(
                     [each for each in services.values() if each.image in {services[n].image for n in due}], report
                 )
-                self._up(*due, *([] if is_applied else [APPLY]), report=report)
+                with claims.claim(self._project, due):
+                    running |= self._running(due)  # the guard may have started them during the build
+                    due = [name for name in due if name not in running]
+                    self._up(*due, *([] if is_applied else [APPLY]), report=report)
         preflight.check_image(self._spec, self._containers)  # it may have been pulled only now
         preflight.check_data(self._spec, self._containers, self._data, self._cluster, step)
         if not is_applied:
@@ -95,6 +98,10 @@ class ContainerCreator:
             for name, found in running.items()
             if name in outdated or self.needs_restart_for_secrets(services[name], found)
         ]
+
+    def _running(self, names: Iterable[str]) -> dict[str, dict[str, Any]]:
+        inspected = {name: self._containers.inspect(name) for name in names}
+        return {name: found for name, found in inspected.items() if found and found["State"]["Running"]}
 
     def apply_hba(self, first_line: str) -> None:
         """Apply the bundle again, with this text before the rules of `pg_hba.conf`."""
@@ -123,7 +130,8 @@ class ContainerCreator:
         if not containers.inspect(APPLY):
             self._up(APPLY, report=_ignore_progress)
         if not project.placement.no_home and project.records == project.state:
-            guard_hold.end_guard(project)  # its lock cannot move to the home, so a second guard would start
+            with guard_hold.hold(project):
+                guard_hold.end_guard(project)  # its lock cannot move to the home, so a second guard would start
         try:
             containers.start(APPLY)
         except HaopError as error:

@@ -1,0 +1,55 @@
+"""The services that a command is changing. The guard neither starts nor promotes them, and protects the others.
+
+A claim is a kernel lock in `guard/claims/` among the records, so it ends with its process.
+"""
+
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from haop.project import Project, guard_hold, locks
+
+HONOURED = "claims"  # in the record of a guard's lock; guards of earlier releases know only the hold
+
+
+@contextmanager
+def claim(project: Project, names: Collection[str], *, cloning: bool = False) -> Iterator[None]:
+    """Claim these services, once the guard's current action has ended; so look at them only inside the context.
+
+    If the guard cannot learn of the claim, it is held instead; but not while `cloning`, which may take hours.
+
+    Raises:
+        DeadlineExceeded: the guard's action did not end.
+    """
+    with ExitStack() as held:
+        if names and project.spec.deployment.has_guard:
+            for name in names:
+                with suppress(OSError):  # a full disk
+                    held.enter_context(locks.locked(project.records.parent, _folder(project) / name, {}))
+            if cloning or _are_honoured(project, names):
+                guard_hold.await_action(project)
+            else:
+                held.enter_context(guard_hold.hold(project))
+        yield
+
+
+def claimed(project: Project) -> frozenset[str]:
+    with suppress(FileNotFoundError):
+        return frozenset(path.name for path in _folder(project).iterdir() if locks.holder(path))
+    return frozenset()
+
+
+def may_stop(project: Project, name: str) -> bool:
+    """False if this process is a command, and the guard would take its stop of that node for a failure."""
+    if not (locks.COMMAND.command(project) and guard_hold.will_act(project)):
+        return True
+    return bool(guard_hold.ACTING.command(project)) or name in claimed(project)
+
+
+def _are_honoured(project: Project, names: Collection[str]) -> bool:
+    guard = locks.holder(guard_hold.lock_file(project))
+    return (guard is None or HONOURED in guard) and claimed(project).issuperset(names)
+
+
+def _folder(project: Project) -> Path:
+    return project.records / "guard" / "claims"
