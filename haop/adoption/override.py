@@ -238,7 +238,7 @@ def remove(override: Override) -> None:
         return
     text = _LINES.sub(b"", file.read_bytes())
     if not override.copy and not text.strip():
-        file.unlink()
+        state_file.remove(file)
     elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
         _replace(file, copy.read_bytes())
     else:

@@ -136,7 +136,7 @@ def _recorded(cluster: Cluster, name: str) -> dict[str, str]:
 def _write(cluster: Cluster, name: str, passwords: Mapping[str, str]) -> None:
     if passwords != _recorded(cluster, name):
         path = cluster.project.records / name
-        path.parent.mkdir(mode=0o700, exist_ok=True)
+        state_file.make_folder(path.parent, mode=0o700)
         state_file.replace(path, json.dumps(passwords), mode=0o600)
 
 

@@ -241,12 +241,12 @@ def discard_staged_copy(cluster: Cluster, progress: Progress) -> None:
         with progress.step("clean up after the restore"):
             spec, services = cluster.project.spec, BackupService.all_of(cluster, running=False)
             _discard(min(services, key=lambda each: spec.host_of(each.name) != spec.host_of(node)), node)
-    record.unlink(missing_ok=True)
+    state_file.remove(record)
 
 
 def forget_staged_copy(cluster: Cluster) -> None:
     """Remove the marker of a staged copy that was deleted with its node's data."""
-    _staged_marker(cluster).unlink(missing_ok=True)
+    state_file.remove(_staged_marker(cluster))
 
 
 def _discard(service: BackupService, node: str) -> None:

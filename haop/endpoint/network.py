@@ -43,7 +43,7 @@ def rehearse(new: Cluster, progress: Progress) -> None:
                 new, address, lambda name: _compose(new, "run", "--detach", "--name", name, REPLICA_NAME), progress
             )
         finally:
-            _file(new).unlink(missing_ok=True)  # it says that this machine has the containers
+            state_file.remove(_file(new))  # it says that this machine has the containers
 
 
 def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
@@ -83,7 +83,7 @@ def remove(cluster: Cluster) -> None:
         from haop.docker import helpers
 
         helpers.remove_labelled(running.guests(cluster).local, f"{_PROJECT}={_project(cluster.project.spec)}")
-        _file(cluster).unlink()
+        state_file.remove(_file(cluster))
 
 
 def reclaim(cluster: Cluster) -> None:

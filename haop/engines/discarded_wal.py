@@ -12,9 +12,9 @@ from typing import Protocol
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.project import SALVAGE, STATE, Project, locks, losses
+from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
-from haop.system.state_file import sync_folder
 from haop.system.waiting import wait_until
 
 _WAIT_SECONDS = 300.0  # enough to copy gigabytes
@@ -117,10 +117,10 @@ def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path,
                     losses.add(project, _loss(meta, target))
                 elif (report := partial / name / "loss.json").exists():  # under Patroni; etcd may have lost its copy
                     losses.add_reported(project, losses.Loss(**json.loads(report.read_bytes())))
-                sync_folder(partial / name)
+                state_file.sync_folder(partial / name)
                 (partial / name).rename(target)
         if names:
-            sync_folder(home)
+            state_file.sync_folder(home)
             store.discard(node, names)
     finally:
         if partial.exists():
@@ -157,9 +157,7 @@ def _describe(folder: Path, node: str, name: str) -> DiscardedWal:
         read_with=f"pg_waldump --path=. --timeline={timeline} --start={begin} --end={end}",
         lost=lost is not None,
     )
-    path = folder / "meta.json"
-    path.touch(mode=0o600)
-    path.write_text(json.dumps(asdict(meta), indent=2) + "\n", encoding="utf-8")
+    state_file.replace(folder / "meta.json", json.dumps(asdict(meta), indent=2) + "\n", mode=0o600)
     return meta
 
 

@@ -164,5 +164,5 @@ def _remember(project: Project, *passwords: str) -> None:
     """Write the passwords atomically, readable only by the owner of the project."""
     if _known_passwords(project) != passwords:
         known = project.records / KNOWN_PASSWORD
-        known.parent.mkdir(mode=0o700, exist_ok=True)
+        state_file.make_folder(known.parent, mode=0o700)
         state_file.replace(known, "\n".join(passwords), mode=0o600)

@@ -81,8 +81,8 @@ def uninstall(project: Project) -> bool:
     others = [each for each in lines if not _is_ours(project, each)]
     if others != lines:
         _write(others)
-    _record(project).unlink(missing_ok=True)
-    _script(project).unlink(missing_ok=True)
+    state_file.remove(_record(project))
+    state_file.remove(_script(project))
     return others != lines
 
 
@@ -92,7 +92,7 @@ def verify(project: Project) -> None:
         return
     with suppress(CommandFailed, OSError):  # unknown: the record stays
         if not (is_available() and _script(project).exists() and any(_is_ours(project, each) for each in _read())):
-            _record(project).unlink()
+            state_file.remove(_record(project))
 
 
 def program(project: Project) -> str | None:
@@ -143,3 +143,5 @@ def _write(lines: list[str]) -> None:
         file.writelines(f"{each}\n" for each in lines)
         file.flush()
         run(("crontab", file.name))
+    with suppress(CommandFailed):  # only root may open the folder of the crontabs, so flush its file system
+        run(("sync", "-f", "/var/spool"))

@@ -13,7 +13,9 @@ def write(file: Path, lines: str) -> bool:
     Raises:
         Refused: it was edited.
     """
-    before = file.read_text(encoding="utf-8", errors="replace") if file.exists() else None
+    before = (
+        file.read_text(encoding="utf-8", errors="replace") if file.exists() and not state_file.is_blank(file) else None
+    )
     if before is not None and before != _with_checksum(before.partition("\n")[2]):
         raise Refused(f"{file} was edited by hand", hint="export its variables and remove it, then repeat the command")
     state_file.replace(file, wanted := _with_checksum(lines), mode=0o600)

@@ -17,7 +17,7 @@ from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import private_file, process
 from haop.guard.process import GuardProcess
 from haop.project import CONFIG, Project
-from haop.system import privileges
+from haop.system import privileges, state_file
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 
@@ -119,7 +119,7 @@ def install(project: Project) -> GuardProcess:
         HaopError: systemd rejects the unit, or the guard did not start; then the unit is removed again.
     """
     unit, wanted = path(project), text(project)
-    before = unit.read_text(encoding="utf-8") if unit.exists() else None
+    before = unit.read_text(encoding="utf-8") if unit.exists() and not state_file.is_blank(unit) else None
     # As earlier releases wrote it.
     without_mounts = re.sub(r"(?m)^(RequiresMountsFor|ExecStartPre)=.*\n", "", wanted)
     without_file = re.sub(r"(?m)^EnvironmentFile=.*\n", "", without_mounts)
@@ -129,8 +129,7 @@ def install(project: Project) -> GuardProcess:
             hint="check it, then remove it: haop guard uninstall",
         )
     changed = _write_environment(project)
-    unit.write_text(wanted, encoding="utf-8")
-    unit.chmod(0o644)  # the project's owner reads it in `haop status`, whatever root's umask is
+    state_file.replace(unit, wanted, mode=0o644)  # the project's owner reads it in `haop status`
     try:
         _systemctl("daemon-reload")
         if not _active(unit):
@@ -138,6 +137,10 @@ def install(project: Project) -> GuardProcess:
         elif changed or _needs_restart(project):
             _systemctl("restart", unit.name)
         _systemctl("enable", "--now", unit.name)
+        for folder in filter(
+            Path.is_dir, (_boot_link(unit).parent, unit.parent, _LINGERING)
+        ):  # what systemd has written
+            state_file.sync_folder(folder)
         return wait_until(
             lambda: _running_guard(project),
             deadline=_START_SECONDS,
@@ -161,15 +164,20 @@ def uninstall(project: Project) -> Path | None:
         if other := enabled_unit(project):
             raise Refused(f"only root can remove {other}", hint="sudo haop guard uninstall")
         return None
-    if not _is_written_for(project, unit):
+    if not (_is_written_for(project, unit) or state_file.is_blank(unit)):
         raise Refused(f"{unit} was not written for {project.root}", hint="if it is not needed, remove it by hand")
     with suppress(CommandFailed):  # systemd may never have loaded it
         _systemctl("disable", "--now", unit.name)
-    unit.unlink()
-    _environment_file(project).unlink(missing_ok=True)
+    # systemd takes an empty unit for a masked one, and leaves its link.
+    for file in (_boot_link(unit), unit, _environment_file(project)):
+        state_file.remove(file)
     with suppress(CommandFailed):
         _systemctl("daemon-reload")
     return unit
+
+
+def _boot_link(unit: Path) -> Path:
+    return unit.parent / f"{_SYSTEM_TARGET if _is_system_unit() else _USER_TARGET}.wants" / unit.name
 
 
 def _variables(project: Project) -> dict[str, str]:

@@ -26,6 +26,7 @@ from haop.project import CONFIG, ENV, STATE, Project, config_file, load, renderi
 from haop.runtimes.hosts import ssh
 from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
+from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 ALLOW_REMARK = (
@@ -117,7 +118,7 @@ def _create_backup_folder(protection: Protection) -> None:
     """Raises `Refused` if it cannot be created."""
     try:
         if protection.backup:
-            Path(protection.backup).mkdir(parents=True, exist_ok=True)
+            state_file.make_folder(Path(protection.backup), mode=0o777)
     except OSError as error:
         hint = f"create it first: sudo mkdir -p {shlex.quote(str(protection.backup))}"
         raise Refused(f"cannot create {protection.backup}: {error.strerror}", hint=hint) from error
@@ -137,7 +138,7 @@ def write_project(folder: Path, files: dict[str, str], protection: Protection | 
     _create_backup_folder(protection or Protection())
     missing = [path for path in (folder, *folder.parents) if not path.exists()]
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        state_file.make_folder(folder, mode=0o777)
         _write_new(folder, files)
     except OSError as error:
         for path in missing:
@@ -288,6 +289,9 @@ def _write_new(folder: Path, files: dict[str, str]) -> None:
             written.append(folder / name)
             with os.fdopen(descriptor, "w", encoding="utf-8") as file:
                 file.write(files[name])
+                file.flush()
+                os.fsync(descriptor)
+        state_file.sync_folder(folder)
     except OSError:
         for path in written:
             path.unlink()

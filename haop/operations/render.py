@@ -58,7 +58,8 @@ def edited(project: Project, changes: Rendering) -> tuple[str, ...]:
     """The files among these that were edited since haop wrote them."""
     manifest, texts = _manifest(project), {name: _read(project.stack / name) for name in changes.diffs}
     others = {name: text for name, text in texts.items() if text is not None and manifest.get(name) != _digest(text)}
-    return tuple(name for name, text in others.items() if not rendering.is_unedited(text))
+    changed = (name for name, text in others.items() if not rendering.is_unedited(text))
+    return tuple(name for name in changed if not state_file.is_blank(project.stack / name))
 
 
 def check(project: Project, files: Mapping[str, str]) -> Rendering:

@@ -35,8 +35,8 @@ def stage(project: Project) -> None:
         files[PACKAGE] = package.digest().encode()
     path, content = project.state / _STAGED, encode(files)
     if not path.exists() or path.read_bytes() != content:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        state_file.replace(path, content, mode=0o600, durable=False)
+        state_file.make_folder(path.parent, mode=0o700)
+        state_file.replace(path, content, mode=0o600)
 
 
 def staged(project: Project) -> Files:
@@ -102,7 +102,7 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
     if current.is_symlink() and current.readlink().name == name and current.is_dir():
         return
     for each in (folder.parent, folder):
-        each.mkdir(parents=True, exist_ok=True)
+        state_file.make_folder(each)
         each.chmod(0o700 if private and each == folder else 0o755)
     shutil.rmtree(folder / name, ignore_errors=True)
     for path, content in files.items():

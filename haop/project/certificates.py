@@ -35,7 +35,7 @@ def authority(folder: Path, cluster: str) -> Path:
         if not _is_current(old) and key_path.exists():
             _write(path, _signed_authority(old.subject, _read_key(key_path)))
         return path
-    folder.mkdir(parents=True, exist_ok=True)
+    state_file.make_folder(folder)
     key = _new_key(key_path)
     _write(path, _signed_authority(_name(f"haop cluster {cluster}"), key))
     return path
@@ -211,9 +211,10 @@ def _read_key(path: Path) -> ec.EllipticCurvePrivateKey:
 
 def _new_key(path: Path) -> ec.EllipticCurvePrivateKey:
     key = ec.generate_private_key(ec.SECP256R1())
-    path.touch(mode=0o600)
-    path.write_bytes(
-        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    state_file.replace(
+        path,
+        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()),
+        mode=0o600,
     )
     return key
 

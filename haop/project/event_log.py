@@ -14,7 +14,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import IO, Any
 
-from haop.system import files
+from haop.system import files, state_file
 
 NAME = "events.jsonl"
 LIMIT = 4 * 2**20
@@ -28,18 +28,25 @@ Values = dict[str, Any]
 
 
 def append(state: Path, values: Values) -> None:
-    """Append an event; rotates the file if it exceeds its limit."""
+    """Append an event durably; rotates the file if it exceeds its limit."""
     line = (json.dumps(values) + "\n").encode()
-    state.mkdir(mode=0o755, exist_ok=True)
+    if not state.is_dir():  # not its parents: the project's folder may have been renamed
+        state.mkdir(mode=0o755, exist_ok=True)
+        state_file.sync_folder(state.parent)
     while not _try_append(state, line):
         pass
 
 
 def _try_append(state: Path, line: bytes) -> bool:
     """Whether the line is stored; False if two rotations have removed the file since it was opened."""
-    with (state / NAME).open("ab") as trail:
-        trail.write(line)
+    with (state / NAME).open("a+b") as trail:
+        size = trail.tell()
+        is_truncated = size > 0 and os.pread(trail.fileno(), 1, size - 1) != b"\n"
+        trail.write(b"\n" + line if is_truncated else line)
         trail.flush()
+        os.fsync(trail.fileno())
+        if size == 0:
+            state_file.sync_folder(state)
         if trail.tell() > LIMIT:
             with suppress(OSError):  # the event is written; a file that is too long is not an error
                 _rotate(state, trail.fileno())
@@ -73,7 +80,7 @@ def _opened(state: Path, stack: ExitStack) -> list[IO[bytes]]:
 
 def _parsed(line: bytes) -> Values | None:
     try:
-        values: Values = json.loads(line)
+        values: Values = json.loads(line.rpartition(b"\0")[2])  # a power cut leaves NUL bytes before the next line
         return {**values, "at": datetime.fromisoformat(values["at"])}
     except (ValueError, TypeError, KeyError):
         return None
@@ -102,10 +109,14 @@ def _rotate(state: Path, descriptor: int) -> None:
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(kept)
+            state_file.sync_folder(state)  # before the source of these lines is replaced
         current.replace(last)
+        state_file.sync_folder(state)
         if source:
             with kept.open("ab") as file:  # lines that another haop wrote to the rotated file meanwhile
                 file.writelines(line for line in source if _is_permanent(line))
+                file.flush()
+                os.fsync(file.fileno())
 
 
 def _is_permanent(line: bytes) -> bool:

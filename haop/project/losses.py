@@ -169,7 +169,7 @@ def _close_for_all(project: Project, loss: Loss) -> None:
 
 
 def forget(project: Project) -> None:
-    _path(project).unlink(missing_ok=True)
+    state_file.remove(_path(project))
 
 
 def reserve(project: Project) -> None:
@@ -182,7 +182,7 @@ def reserve(project: Project) -> None:
 def _locked(project: Project) -> Iterator[None]:
     """The guard adds losses even while a command runs. A lock on the folder needs no disk space."""
     folder = _path(project).parent
-    folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+    state_file.make_folder(folder)
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)

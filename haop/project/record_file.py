@@ -44,7 +44,7 @@ class RecordFile(Generic[T]):
     def write(self, record: T | None) -> None:
         """Replace the record atomically and durably; None removes it."""
         if record is None:
-            self.path.unlink(missing_ok=True)
+            state_file.remove(self.path)
         else:
             state_file.write(self.path, json.dumps(asdict(record), indent=2))
 

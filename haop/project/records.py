@@ -60,14 +60,16 @@ def gather(state: Path, records: Path) -> None:
                 _move(state / name, records / name)
                 if name in _LINKED:
                     if name != event_log.NAME:  # programs that follow links fail on one that leads nowhere
-                        (records / name).mkdir(mode=0o700, exist_ok=True)
+                        state_file.make_folder(records / name, mode=0o700)
                     (state / name).symlink_to(records / name)
+        state_file.sync_folder(state)
 
 
 def dissolve(home: Path, state: Path) -> None:
     """Move the records back to `.haop`, and delete the home with the applied copy."""
     with _exclusive(home):
         (home / APPLIED).rename(home / f".{APPLIED}")  # from here on the records are those of `.haop`
+        state_file.sync_folder(home)
         gather(state, state)
         for name in (*_OTHERS, *_LINKED):
             _move(home / name, state / name)
@@ -77,7 +79,7 @@ def dissolve(home: Path, state: Path) -> None:
 def _move(source: Path, target: Path) -> None:
     """Of two files with one name the newer one stays; two audit trails are joined."""
     if source.is_dir():
-        target.mkdir(mode=source.stat().st_mode & 0o777, exist_ok=True)
+        state_file.make_folder(target, mode=source.stat().st_mode & 0o777)
         for each in source.iterdir():
             if each.name not in _LOCKS:
                 _move(each, target / each.name)
@@ -87,12 +89,14 @@ def _move(source: Path, target: Path) -> None:
             known = {*target.read_bytes().splitlines(keepends=True)}
             with target.open("ab") as trail:
                 trail.writelines(line for line in source.read_bytes().splitlines(keepends=True) if line not in known)
+                trail.flush()
+                os.fsync(trail.fileno())
         elif not target.exists() or target.stat().st_mtime < source.stat().st_mtime:
-            target.parent.mkdir(mode=0o700, exist_ok=True)
+            state_file.make_folder(target.parent, mode=0o700)
             state_file.replace(target, source.read_bytes(), mode=source.stat().st_mode & 0o777)
             os.utime(target, ns=(source.stat().st_atime_ns, source.stat().st_mtime_ns))
         state_file.sync_folder(target.parent)
-        source.unlink()
+        state_file.remove(source)
 
 
 @contextmanager

@@ -157,7 +157,7 @@ def follower_of(records: Path) -> str | None:
 
 
 def write(records: Path, relation: Relation) -> None:
-    (records / FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
+    state_file.make_folder(records / FOLDER, mode=0o700)
     update(records, lambda _: relation, absent=relation)
 
 
@@ -182,6 +182,7 @@ def update(records: Path, change: Callable[[Relation], Relation], *, absent: Rel
 def forget(records: Path) -> None:
     """Remove the relation, with this machine's key."""
     shutil.rmtree(records / FOLDER)
+    state_file.sync_folder(records)
 
 
 def contact(records: Path) -> Contact | None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import IO, TYPE_CHECKING
 
-from haop.system import private_files
+from haop.system import private_files, state_file
 from haop.system.privileges import RunAs
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ def discard_in_container(containers: "Containers", name: str, folder: PurePosixP
 
 def _store(content: IO[bytes], path: Path) -> None:
     for folder in (path.parent.parent.parent, path.parent.parent, path.parent):
-        folder.mkdir(mode=0o700, exist_ok=True)
+        state_file.make_folder(folder, mode=0o700)
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         shutil.copyfileobj(content, file, _CHUNK)
         file.flush()

@@ -16,6 +16,7 @@ _APPEND_FLAGS = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONB
 _CHUNK = 2**17
 _MAX_BYTES = 2**24
 
+_NULS = re.compile(b"\0+")
 _BLOCK = 2**18
 LONGEST = 2**20  # bytes read of one line; a program may write a line of a gigabyte
 
@@ -90,6 +91,8 @@ def ensure(folder: int, name: str, text: str) -> None:
 def newest_first(file: IO[bytes]) -> Iterator[bytes]:
     r"""The lines of a file without their line breaks, the last first; empty lines are skipped.
 
+    NUL bytes, which a power cut leaves, end a line.
+
     >>> import io
     >>> list(newest_first(io.BytesIO(b"one\n\ntwo\nthree")))
     [b'three', b'two', b'one']
@@ -99,7 +102,7 @@ def newest_first(file: IO[bytes]) -> Iterator[bytes]:
         count = min(_BLOCK, position)
         position -= count
         file.seek(position)
-        rest, *lines = (file.read(count) + rest[:LONGEST]).split(b"\n")
+        rest, *lines = (file.read(count).replace(b"\0", b"\n") + rest[:LONGEST]).split(b"\n")
         yield from filter(None, reversed(lines))
     if rest:
         yield rest
@@ -108,15 +111,25 @@ def newest_first(file: IO[bytes]) -> Iterator[bytes]:
 def oldest_first(file: IO[bytes]) -> Iterator[bytes]:
     r"""The lines from the current position, with their line breaks; a line that is too long is truncated.
 
+    NUL bytes end a line, as in `newest_first`.
+
     >>> import io
     >>> [len(line) for line in oldest_first(io.BytesIO(b"x" * 2**21 + b"\none\ntwo"))]
     [1048577, 4, 3]
     """
-    while line := file.readline(LONGEST):
+    while line := _read_line(file):
         more = line
         while more and not more.endswith(b"\n"):
-            more = file.readline(LONGEST)
+            more = _read_line(file)
         yield line if line.endswith(b"\n") or not more else line + b"\n"
+
+
+def _read_line(file: IO[bytes]) -> bytes:
+    line = file.readline(LONGEST)
+    if b"\0" in line and (nuls := _NULS.search(line)):
+        file.seek(nuls.end() - len(line), os.SEEK_CUR)
+        return line[: nuls.start()] + b"\n"
+    return line
 
 
 def start(file: IO[bytes], is_older: Callable[[bytes], bool | None]) -> int | None:

@@ -10,7 +10,7 @@ import threading
 from pathlib import Path
 
 from haop.errors import HaopError
-from haop.system.state_file import sync_folder
+from haop.system.state_file import make_folder, sync_folder
 
 _NO_LINK = "haop does not follow links in this folder: the servers' user can change them; move the target here"
 
@@ -92,7 +92,7 @@ def folder(path: Path) -> None:
     Raises:
         HaopError: the path is a symbolic link.
     """
-    path.mkdir(mode=0o700, exist_ok=True)
+    make_folder(path, mode=0o700)
     if path.is_symlink():
         raise HaopError(f"{path} is a symbolic link", hint=_NO_LINK)
 

@@ -1,9 +1,10 @@
-"""haop's own small files, written atomically.
+"""haop's own small files, written atomically and durably.
 
 haop must be able to record which nodes may be promoted even when the disk is full. So each file has a spare,
 `NAME.new`, with disk blocks already allocated: the next content is written there, then that file is renamed.
 """
 
+import errno
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -12,12 +13,12 @@ _RESERVED_BYTES = 4096  # one block of most file systems; a longer text needs fr
 
 
 def replace(path: Path, content: str | bytes, *, mode: int = 0o644, durable: bool = True) -> None:
-    """Replace a file atomically, without reserving disk space for the next time.
+    """Replace a file atomically, without reserving disk space for the next time; `durable` as in `write`.
 
     Raises:
-        OSError: the file still has its old content.
+        OSError: the file still has its old content, unless only the flush of its folder has failed.
     """
-    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    make_folder(path.parent)
     temporary = path.with_name(f".{path.name}.new")
     temporary.unlink(missing_ok=True)
     try:
@@ -30,15 +31,17 @@ def replace(path: Path, content: str | bytes, *, mode: int = 0o644, durable: boo
         temporary.replace(path)
     finally:
         temporary.unlink(missing_ok=True)
+    if durable:
+        sync_folder(path.parent)
 
 
 def write(path: Path, text: str, *, mode: int = 0o644, durable: bool = True) -> None:
     """Replace a file atomically, also on a full disk; `durable` flushes the file and its folder to disk.
 
     Raises:
-        OSError: the file still has its old content.
+        OSError: the file still has its old content, unless only the flush of its folder has failed.
     """
-    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    make_folder(path.parent)
     temporary = _reserved_path(path)
     with os.fdopen(_opened(temporary, mode), "w", encoding="utf-8") as file:
         file.write(text)
@@ -59,7 +62,7 @@ def reserve(path: Path, *, mode: int = 0o644) -> None:
     Raises:
         OSError: the disk is full, or the folder cannot be written to.
     """
-    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    make_folder(path.parent)
     temporary = _reserved_path(path)
     if temporary.exists() and temporary.stat().st_size >= _RESERVED_BYTES:
         return
@@ -72,11 +75,38 @@ def reserve(path: Path, *, mode: int = 0o644) -> None:
         os.fsync(file.fileno())  # some file systems allocate blocks only now
 
 
+def remove(path: Path) -> None:
+    """Remove a file durably, if it exists."""
+    with suppress(FileNotFoundError):
+        path.unlink()
+        sync_folder(path.parent)
+
+
+def is_blank(path: Path) -> bool:
+    """Whether a file is empty or has only NUL bytes, as a power cut leaves one that was not flushed."""
+    return path.is_file() and not path.read_bytes().strip(b"\0")
+
+
+def make_folder(folder: Path, *, mode: int = 0o755) -> None:
+    """Create a folder and its parents durably, if they are missing; `mode` is only that of the folder itself."""
+    if not folder.is_dir():
+        if not folder.parent.exists():
+            make_folder(folder.parent)
+        folder.mkdir(mode=mode, exist_ok=True)
+        sync_folder(folder.parent)
+
+
 def sync_folder(folder: Path) -> None:
-    """Flush a folder's entries to disk."""
-    descriptor = os.open(folder, os.O_RDONLY)
+    """Flush a folder's entries to disk. Like PostgreSQL, skip a folder that cannot be read or has no such operation."""
+    try:
+        descriptor = os.open(folder, os.O_RDONLY)
+    except PermissionError:
+        return
     try:
         os.fsync(descriptor)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
     finally:
         os.close(descriptor)
 

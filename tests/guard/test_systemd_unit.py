@@ -176,6 +176,27 @@ def test_edited_systemd_unit_is_kept(shop: Cluster, systemd: Path) -> None:
     assert path.exists()
 
 
+@pytest.mark.parametrize("left", [b"", bytes(300)], ids=len)
+def test_a_unit_that_a_power_cut_has_emptied_is_installed_and_uninstalled(shop, systemd, left):
+    path = unit.path(shop.project)
+    for file in (path, path.with_suffix(".env")):
+        file.write_bytes(left)
+    unit.install(shop.project)
+    assert path.read_text() == unit.text(shop.project)
+    path.write_bytes(left)
+    assert unit.uninstall(shop.project) == path
+    assert [*systemd.rglob("haop-guard-*")] == []
+    process.stop(shop.project)
+    process.ensure(shop.project)
+
+
+def test_a_masked_unit_is_kept(shop, systemd):
+    unit.path(shop.project).symlink_to(os.devnull)
+    for command in (unit.install, unit.uninstall):
+        with pytest.raises(Refused):
+            command(shop.project)
+
+
 def test_systemd_unit_is_removed_if_enable_fails(shop: Cluster, systemd: Path) -> None:
     (systemd / "broken").touch()
     with pytest.raises(CommandFailed, match="Access denied"):

@@ -70,7 +70,7 @@ def end(nodes: PatroniNodes) -> None:
     """Admit the other operators again, if this folder has excluded them. The cluster has a primary."""
     if (found := client.read(nodes.voters(), nodes.project.tls, nodes.key(_KEY))) and not found["postgres"]:
         _write(nodes, nodes.spec.postgres)
-        (nodes.project.state / _MARKER).unlink(missing_ok=True)
+        state_file.remove(nodes.project.state / _MARKER)
 
 
 def require_current(nodes: PatroniNodes) -> None:

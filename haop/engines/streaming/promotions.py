@@ -97,8 +97,8 @@ class Promotions:
 
     def forget(self) -> None:
         """Remove both records."""
-        self._path.unlink(missing_ok=True)
-        self._last.unlink(missing_ok=True)
+        state_file.remove(self._path)
+        state_file.remove(self._last)
 
     @property
     def timeline(self) -> int:

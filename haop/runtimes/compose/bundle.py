@@ -34,7 +34,7 @@ def is_applied_volume(name: str) -> bool:
 def write(project: Project, services: Mapping[str, Service], hba: str = "") -> None:
     """Write the secrets of these services, and the bundle with those of all; `hba` precedes `pg_hba.conf` in it."""
     folder = project.state / "secrets"
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    state_file.make_folder(folder, mode=0o700)
     for service in services.values():
         _write_secrets(folder / service.name, service)
         for name in service.folders if project.placement.no_home else ():  # else apply.sh creates it

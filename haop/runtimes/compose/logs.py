@@ -11,6 +11,7 @@ from haop.errors import HaopError
 from haop.model.config.hosts import VOTER
 from haop.model.service import LastExit, LogLine, Problem
 from haop.postgres import log
+from haop.runtimes.compose import damaged_log
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -64,7 +65,7 @@ def merged(logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | 
         since: the time of the oldest entry.
     """
     shown = since
-    old = (_parse(containers.log(name, since, follow=False), name) for name, containers in logs.items())
+    old = (_parse(damaged_log.lines(containers, name, since), name) for name, containers in logs.items())
     for line in log.merged(old, since):
         yield line
         shown = line.at
@@ -74,15 +75,14 @@ def merged(logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | 
 
 def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
     """The log entries of a container, the newest first; reads the end of the log, and all of it only if needed."""
-    count = 0
-    for last in (_LINES_AT_FIRST, None):
-        lines = [*containers.log(name, None, follow=False, last=last)]
-        entries = [*_parse(lines, name)]
-        if last is None or len(lines) < last:
-            yield from reversed(entries[: len(entries) - count])
-            return
-        yield from reversed(entries[1:])  # the first may be truncated
-        count = len(entries) - 1
+    asked, lines = damaged_log.intact_tail(containers, name, _LINES_AT_FIRST)
+    entries = [*_parse(lines, name)]
+    if len(lines) < asked == _LINES_AT_FIRST:
+        yield from reversed(entries)
+        return
+    yield from reversed(shown := entries[1:])  # the first may be truncated
+    entries = [*_parse(damaged_log.lines(containers, name, None), name)]
+    yield from reversed(entries[: len(entries) - len(shown)])
 
 
 def _parse(lines: Iterable[str], name: str) -> Iterator[LogLine]:
@@ -98,10 +98,12 @@ def _following(logs: Mapping[str, "Containers"], after: datetime | None) -> Iter
     lines: queue.SimpleQueue[tuple[str, str]] = queue.SimpleQueue()
 
     def read(name: str) -> None:
-        since = after
+        since, last = after, 0
         while True:  # the stream ends when the container stops, and the container may restart
             with suppress(HaopError):  # the container was removed
-                for line in logs[name].log(name, since, follow=True):
+                if last < _LINES_AT_FIRST:
+                    last, _ = damaged_log.intact_tail(logs[name], name, _LINES_AT_FIRST)
+                for line in logs[name].log(name, since, follow=True, last=last):
                     lines.put((name, line))
                     since = datetime.now(UTC)
             wait.wait(_BATCH_SECONDS)

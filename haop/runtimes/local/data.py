@@ -21,7 +21,7 @@ from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.service import Service
 from haop.runtimes import fence_marker, kept_wal
 from haop.runtimes.local import logs, preflight, processes
-from haop.system import files, private_files
+from haop.system import files, private_files, state_file
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 from haop.system.state_file import sync_folder
@@ -131,11 +131,12 @@ class LocalFolders:
             temporary.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._chown(temporary)
             temporary.rename(self.home)
+            state_file.sync_folder(self.home.parent)
         self._chown(self.home)
         if os.path.ismount(home):  # not a link; a newly mounted disk belongs to root
             self._chown(home)
         with self._as_server_user():
-            home.mkdir(mode=0o700, exist_ok=True)  # it may be a link to another disk
+            state_file.make_folder(home, mode=0o700)  # it may be a link to another disk
             for folder in (self.cluster, home / "secrets", *([home / "files"] if files else [])):
                 private_files.folder(folder)
             for path, text in service.secrets.items():
