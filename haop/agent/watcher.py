@@ -11,6 +11,7 @@ import signal
 import sys
 import time
 from base64 import b64decode
+from contextlib import suppress
 from threading import Thread
 from typing import NotRequired, TypedDict
 
@@ -25,6 +26,7 @@ SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
 UNUSED_BYTES = 16 * 2**20  # a member is defragmented if this much of its file is unused, and more than half of it
 INTERVAL_SECONDS, DEFRAGMENT_SECONDS, LOOK_SECONDS, ANALYSE_AFTER_SECONDS = 600, 60, 5, 30
+START_SECONDS, DOCKER_ATTEMPTS = 20, 15
 
 
 class Settings(TypedDict):
@@ -97,6 +99,15 @@ class Watcher:
                 found.setdefault("endpoint", guest)
         return found
 
+    def start_failed(self) -> None:
+        """Docker gives up on a container whose start has failed, as without its disk. Only then it keeps an error."""
+        for name, container in self.containers().items():
+            state, policy = container.attrs["State"], container.attrs["HostConfig"]["RestartPolicy"]["Name"]
+            if has_exited(container) and state["Error"] and policy not in {"", "no"}:
+                with suppress(docker.errors.APIError):  # `haop status` reports the cause
+                    container.start()
+                    LOG.warning("%s could not start before, and is started", name)
+
     def put(self, key: str, value: str) -> None:
         self.etcd_kv("put", {"key": encoded(key), "value": encoded(value)})
 
@@ -151,6 +162,18 @@ def defragment_forever(settings: Settings) -> None:
         except (docker.errors.DockerException, OSError, LookupError, ValueError) as error:
             LOG.info("defragmentation: %s", error)  # `haop status` reports a member that does not answer
         time.sleep(INTERVAL_SECONDS)
+
+
+def start_failed_forever(settings: Settings) -> None:
+    while True:
+        time.sleep(START_SECONDS)
+        try:
+            watcher = Watcher(settings)
+            while True:
+                watcher.start_failed()
+                time.sleep(START_SECONDS)
+        except Exception as error:  # noqa: BLE001 - no error may stop the thread
+            LOG.info("failed services: %s", error)
 
 
 def report_forever(settings: Settings) -> None:
@@ -216,13 +239,14 @@ def analyse_forever(settings: Settings) -> None:
 
 
 def main() -> None:
-    """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
+    """Watch until SIGTERM."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
     form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     settings: Settings = json.loads((FILES / "watch.json").read_text(encoding="utf-8"))
     Thread(target=defragment_forever, args=(settings,), daemon=True).start()
     Thread(target=end_pauses_forever, args=(settings,), daemon=True).start()
+    Thread(target=start_failed_forever, args=(settings,), daemon=True).start()
     if "statistics" in settings:
         Thread(target=analyse_forever, args=(settings,), daemon=True).start()
     if "fast_failover" in settings:
@@ -232,9 +256,19 @@ def main() -> None:
         Thread(target=keep_slots_forever, args=(settings,), daemon=True).start()
     if "report" in settings:
         Thread(target=report_forever, args=(settings,), daemon=True).start()
-    while True:
+    watch(settings)
+
+
+def watch(settings: Settings) -> None:
+    """Exits if Docker stays away. With live-restore it may return on a new socket, which only a restart mounts."""
+    failures = 0
+    while failures < DOCKER_ATTEMPTS:
+        failures += 1
         try:
-            Watcher(settings).run()
+            watcher = Watcher(settings)
+            failures = 0
+            watcher.run()
         except (docker.errors.DockerException, OSError, ValueError) as error:
             LOG.warning("%s", error)
         time.sleep(1)
+    sys.exit(1)

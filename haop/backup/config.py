@@ -145,6 +145,7 @@ class Archive(Sidecar):
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             volume=Volume(target=self.repository, source=self.repository),
+            has_cluster_folder=True,
             capabilities=_CAPABILITIES,
             reaps=True,
             stop_signal="SIGTERM",

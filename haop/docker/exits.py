@@ -148,4 +148,5 @@ def _now() -> str:
 
 def close_when(stream: Any, until: threading.Event) -> None:
     until.wait()
-    stream.close()
+    with suppress(OSError):  # Docker has closed it
+        stream.close()

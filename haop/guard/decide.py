@@ -8,7 +8,7 @@ Invariants, checked by `decide` itself for every decision that it makes:
     2. Never on one missed probe: a node is fenced only if the runtime reports that it has exited, or that all its
        processes have been stopped for some time, or if it has missed MISSES probes in a row over at least HANG_SECONDS
        in which the guard itself was running, or has refused as many new connections, or has crashed CRASHES times
-       within a minute.
+       within a minute. Silence counts only if a second route, which needs no port of the host, has failed too.
     3. Never without a candidate: a failover needs a standby that answers now. `candidate_verified` says that this
        standby streamed until the primary failed; else it may be promoted only if it has all acknowledged writes.
     4. One thing at a time: there is at most one decision, and a failover comes first, except for invariant 1.
@@ -23,7 +23,7 @@ the one unfenced node with a primary's data. If all such nodes are fenced, or th
 from dataclasses import dataclass
 from typing import ClassVar, TypeAlias
 
-from haop.guard.observations import CRASH_LOOP_SECONDS, Node, View
+from haop.guard.observations import CRASH_LOOP_SECONDS, Miss, Node, View
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NoAnswer
@@ -35,6 +35,8 @@ HANG_SECONDS = 1.6
 STARTING_SECONDS = 5.0
 REFUSING_SECONDS = 3.0
 CRASHES = 3
+# The second route is asked after so much silence: not at a kill, whose failover needs the CPU.
+_SUSPECT_SECONDS = 0.9
 # How long a guard waits for a primary that has never answered it: the machine may just have booted.
 UNKNOWN_SECONDS = 20.0
 # A candidate answers now, and streamed until the last sign of life of the primary.
@@ -135,12 +137,34 @@ def failure(view: View, node: Node, now: float) -> str | None:
     misses = [miss for miss in node.misses if miss.at >= view.watched_since]
     if stopped := next((miss for miss in misses if miss.kind is NoAnswer.STOPPED), None):
         return stopped.why
-    if len(misses) >= MISSES and silent >= (STARTING_SECONDS if _starting(node) else HANG_SECONDS):
+    is_silent = len(misses) >= MISSES and silent >= (STARTING_SECONDS if _starting(node) else HANG_SECONDS)
+    if is_silent and _is_confirmed(view, node, misses[-1], since=node.alive_at):
         return f"no answer for {silent:.1f} s, {len(misses)} probes missed ({misses[-1].why})"
     refusals = [miss for miss in node.refusals if miss.at >= view.watched_since]
-    if len(refusals) >= MISSES and refusals[-1].at - refusals[0].at >= REFUSING_SECONDS and not _starting(node):
+    refuses = len(refusals) >= MISSES and refusals[-1].at - refusals[0].at >= REFUSING_SECONDS and not _starting(node)
+    if refuses and _is_confirmed(view, node, refusals[-1], since=refusals[0].at):
         return f"refuses new connections: {refusals[-1].why}"
     return None
+
+
+def suspects(view: View, now: float) -> list[str]:
+    """The running primaries to ask by the second route, because the guard's own has failed."""
+    if not view.has_second_route or view.busy:
+        return []
+    primary, found = primary_of(view), []
+    for name in [primary.name] if primary else _possible_primaries(view):
+        node = view.nodes[name]
+        is_silent = node.misses and node.misses[-1].kind.may_be_route and now - node.alive_at >= _SUSPECT_SECONDS
+        if not node.down and (is_silent or (node.refusals and node.refusals[-1].kind.may_be_route)):
+            found.append(name)
+    return found
+
+
+def _is_confirmed(view: View, node: Node, last: Miss, *, since: float) -> bool:
+    """Whether the server is at fault, and not the guard's way to it."""
+    if not (view.has_second_route and last.kind.may_be_route):
+        return True
+    return node.second_route_failed > max(since, view.watched_since)
 
 
 def _exit_reason(node: Node) -> str:
@@ -237,7 +261,8 @@ def _start_primary(view: View, primary: Node, now: float) -> Decision | None:
             return _failover(view, primary, "does not start", now, candidate_verified=False)
         return _repair(primary, "not running, and there is no primary", now)
     silent = now - max(view.began, view.watched_since)
-    if answering and len(primary.misses) >= MISSES and silent > UNKNOWN_SECONDS and not _starting(primary):
+    is_silent = len(primary.misses) >= MISSES and silent > UNKNOWN_SECONDS and not _starting(primary)
+    if answering and is_silent and _is_confirmed(view, primary, primary.misses[-1], since=primary.alive_at):
         why = f"no answer for {silent:.0f} s ({primary.misses[-1].why})"
         return _failover(view, primary, why, now, candidate_verified=False)
     return _start_standby(view, now, other_than=primary)

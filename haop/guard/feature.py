@@ -101,7 +101,7 @@ class GuardFeature(Feature):
                 code="guard-no-runtime",
                 severity=Severity.ERROR,
                 message=f"the guard cannot fence or start nodes, so it cannot fail over: {problem}",
-                hint=service.LOG_HINT
+                hint=f"start Docker if it is stopped; else replace the guard: haop up; its log: {service.LOG_HINT}"
                 if guard.is_service
                 else "restart it with this shell's environment: haop up; "
                 "under systemd: haop guard uninstall, then haop guard install",

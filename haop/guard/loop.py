@@ -14,9 +14,9 @@ from haop.cluster import Cluster, trends
 from haop.cluster.feature import Feature, features
 from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError
-from haop.guard import application_stack, own_container, process
+from haop.guard import application_stack, failed_services, own_container, process
 from haop.guard.actions import Actions
-from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of
+from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of, suspects
 from haop.guard.observations import (
     STALL_SECONDS,
     Answer,
@@ -76,7 +76,8 @@ class Guard:
         self._problems = Problems()
         self._actions = Actions(cluster, self._problems)
         self._endpoints = EndpointSupervisor(cluster)
-        self._view = View.of([node.name for node in cluster.project.spec.nodes], time.monotonic())
+        names = [node.name for node in cluster.project.spec.nodes]
+        self._view = View.of(names, time.monotonic(), has_second_route=cluster.deployment.has_service_network)
         self._rejoining: dict[str, float] = {}  # repaired nodes that do not stream yet, with the start time
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
         self._position: WalPosition | None = None  # of the primary, as far as this guard and earlier ones know
@@ -106,6 +107,10 @@ class Guard:
         if application_stack.is_followed(self._cluster.project):
             follow = partial(application_stack.follow, self._cluster, until)
             run_supervised("application's stack", follow, until, self._problems)
+        restart = partial(
+            failed_services.restart_until, self._cluster, until, self._problems, but=self._endpoints.names
+        )
+        run_supervised("failed services", restart, until, self._problems)
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
@@ -172,6 +177,7 @@ class Guard:
         self._checked_at = now
         if self._is_service:
             own_container.beat(process.STALLED_SECONDS)
+            own_container.report_socket(is_suspect=bool(self._probes.runtime_problem))
             if applied.version(self._cluster.project) != self._version or own_container.has_new_owner(
                 self._cluster.project
             ):
@@ -237,6 +243,8 @@ class Guard:
     def _step(self) -> None:
         decision, before = self._decision(), self._view
         if not isinstance(decision, FailOver):
+            for name in suspects(self._view, time.monotonic()):
+                self._probes.ask_by_second_route(name)
             self._inspect_nodes()
             if self._view is not before:
                 self._apply_observations(0.0)  # a busy Docker may have taken seconds: earlier answers would be too old

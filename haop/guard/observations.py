@@ -17,6 +17,7 @@ CRASH_LOOP_SECONDS = 60.0
 _OUTLIVES_SECONDS = 0.5  # a session may outlive its postmaster by a moment, and still answer
 _LATE_SECONDS = 1.0  # an exit reported this soon after the guard resumed watching may be an old one
 _FRESH_SECONDS = 1.5  # the maximum time between a primary's and a standby's report of the same stream
+_NO_FAILURE = {NoAnswer.DENIED, NoAnswer.PAUSED, NoAnswer.STARVED, NoAnswer.BLOCKED}
 _CRASHED = {NoAnswer.LOST, NoAnswer.STARTING}
 # A node that outlives its promotion by this long was repaired. Nodes that die of it would take turns without a backoff.
 _SERVED_SECONDS = 1.0
@@ -53,6 +54,14 @@ class Miss:
     kind: NoAnswer
     why: str
     new_client: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SecondRouteFailed:
+    """A server gave no new session to a container either, which had asked at that time."""
+
+    node: str
+    at: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +125,7 @@ Observation: TypeAlias = (
     Answer
     | ClientAccepted
     | Miss
+    | SecondRouteFailed
     | Inspection
     | Exit
     | Tick
@@ -144,6 +154,7 @@ class Node:
     lost_wal_since: float | None = None  # when it began to wait for WAL that the primary has lost
     misses: tuple[Miss, ...] = ()  # since its last answer
     refusals: tuple[Miss, ...] = ()  # failed new connections since the last that succeeded
+    second_route_failed: float = -math.inf
     exit: Exit | None = None  # since its last answer
     inspection: Inspection | None = None
     crashes: tuple[float, ...] = ()  # as primary
@@ -177,6 +188,7 @@ class View:
 
     nodes: Mapping[str, Node]
     began: float
+    has_second_route: bool = False  # the application need not use the ports that the guard probes
     failures: tuple[float, ...] = ()  # failed failovers since the last successful one
     candidate_verified: bool = False  # in the last failed failover; False if another guard began it
     cleaned_up: tuple[str, int] | None = None
@@ -185,9 +197,10 @@ class View:
     watched_since: float = field(default=-math.inf)  # silence before that is no evidence
 
     @classmethod
-    def of(cls, names: Iterable[str], now: float) -> "View":
+    def of(cls, names: Iterable[str], now: float, *, has_second_route: bool = False) -> "View":
         """A view without observations."""
-        return cls(nodes={name: Node(name=name) for name in names}, began=now, watched_since=now)
+        nodes = {name: Node(name=name) for name in names}
+        return cls(nodes=nodes, began=now, watched_since=now, has_second_route=has_second_route)
 
     def with_pause(self, busy: str | None, now: float) -> "View":
         """The same view with `busy` set. When a pause ends, the evidence gathered during it is discarded."""
@@ -340,13 +353,15 @@ def _apply_failover(view: View, observation: FailedOver) -> View:
     return replace(view, failures=(), candidate_verified=False, nodes=nodes)
 
 
-def _apply_to_node(node: Node, observation: Answer | ClientAccepted | Miss | Inspection | Exit | RepairStarted) -> Node:
+def _apply_to_node(
+    node: Node, observation: Answer | ClientAccepted | Miss | SecondRouteFailed | Inspection | Exit | RepairStarted
+) -> Node:
     match observation:
         case Answer():
             return _apply_answer(node, observation)
         case ClientAccepted():
             return replace(node, refusals=())
-        case Miss():
+        case Miss() | SecondRouteFailed():
             return _apply_miss(node, observation)
         case Inspection():
             since = observation.at if node.lost_wal_since is None else node.lost_wal_since
@@ -362,8 +377,12 @@ def _apply_to_node(node: Node, observation: Answer | ClientAccepted | Miss | Ins
             return replace(node, attempts=(*node.attempts, observation.at)[-_MAX_ENTRIES:])
 
 
-def _apply_miss(node: Node, miss: Miss) -> Node:
-    if miss.kind in {NoAnswer.DENIED, NoAnswer.PAUSED, NoAnswer.STARVED}:  # no free connection, a snapshot: no failure
+def _apply_miss(node: Node, miss: Miss | SecondRouteFailed) -> Node:
+    if isinstance(miss, SecondRouteFailed):
+        return replace(node, second_route_failed=miss.at)
+    if miss.kind is NoAnswer.BLOCKED:  # then the lost connection was no crash
+        node = replace(node, crashes=tuple(at for at in node.crashes if at < node.answered))
+    if miss.kind in _NO_FAILURE:
         return replace(node, misses=(), refusals=(), alive_at=max(node.alive_at, miss.at))
     if miss.new_client:
         return replace(node, refusals=(*node.refusals, miss)[-_MAX_ENTRIES:])

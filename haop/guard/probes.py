@@ -5,6 +5,7 @@ error it reports the problem and restarts.
 """
 
 import json
+import logging
 import select
 import threading
 import time
@@ -19,7 +20,7 @@ from psycopg import pq
 
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.guard.observations import Answer, ClientAccepted, Miss, Observation
+from haop.guard.observations import Answer, ClientAccepted, Miss, Observation, SecondRouteFailed
 from haop.guard.problems import Problems, describe_error, run_supervised
 from haop.model.lsn import Lsn
 from haop.model.server import Role
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
 
     from haop.model.service import Exit
 
+_LOG = logging.getLogger(__name__)
 _PROBE_SECONDS = 0.5
 _CONNECT_SECONDS = 5.0
 _STOPS_SECONDS = 0.1  # between two checks for stopped processes of a primary
@@ -69,6 +71,8 @@ class Probes:
         self._primaries: set[str] = set()
         self._standbys: set[str] = set()  # standbys that answered the last probe
         self._standby_changed: dict[str, threading.Event] = {}
+        self._second_route: dict[str, threading.Thread] = {}  # the last attempt for each node
+        self._blocked: set[str] = set()  # nodes that have just answered only by the second route
 
     def drain(self, seconds: float) -> "Iterator[Observation]":
         """Yield the queued observations in order, after waiting up to `seconds` for one that wakes the guard."""
@@ -106,6 +110,27 @@ class Probes:
             }
         for thread, work in threads.items():
             run_supervised(thread, work, self._until, self._problems)
+
+    def ask_by_second_route(self, name: str) -> None:
+        """Begin an attempt, unless one is in progress. Its result is an observation."""
+        if name not in self._second_route or not self._second_route[name].is_alive():
+            self._second_route[name] = threading.Thread(target=self._try_second_route, args=(name,), daemon=True)
+            self._second_route[name].start()
+
+    def _try_second_route(self, name: str) -> None:
+        asked_at, problem = time.monotonic(), None
+        try:
+            if self._cluster.runtime.answers_by_second_route(name):
+                problem = str(NoAnswer.BLOCKED)
+                self._blocked.add(name)
+                self._publish(Miss(name, time.monotonic(), NoAnswer.BLOCKED, problem))
+            else:
+                self._publish(SecondRouteFailed(name, asked_at))
+        except (HaopError, OSError) as error:
+            problem = describe_error(error)
+        if problem and self._problems.report(f"route to {name}", problem):
+            _LOG.warning("%s does not answer, and is not replaced: %s", name, problem)
+        self._until.wait(_PROBE_SECONDS)
 
     def _watch_exits(self, names: list[str]) -> None:
         while not self._until.is_set():
@@ -179,7 +204,11 @@ class Probes:
                     )
                     self._until.wait(_FAST_RETRY_SECONDS if quickly else _RETRY_SECONDS)
                     continue
+                was_blocked = name in self._blocked
+                self._blocked.discard(name)
                 if result is None:
+                    if was_blocked:  # the connection may be dead for good
+                        server.close()
                     self._missed(name, NoAnswer.SILENT, str(NoAnswer.SILENT))
                     continue
                 self._problems.clear(name)

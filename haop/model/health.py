@@ -8,7 +8,17 @@ from haop.model.finding import Finding, Severity
 from haop.model.server import Role, Server, version
 from haop.model.service import Problem, ServiceState, State
 from haop.model.settings import ARCHIVE, quorum
-from haop.model.status import FULL, ClusterStatus, Reachable, Unreachable, put_back_error, refusal, remedy
+from haop.model.status import (
+    FULL,
+    ClusterStatus,
+    NoAnswer,
+    Reachable,
+    Unreachable,
+    blockage,
+    put_back_error,
+    refusal,
+    remedy,
+)
 from haop.model.text import size
 
 # A standby that is further behind is reported: one WAL segment, or half a minute.
@@ -37,6 +47,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
     """Every difference between the servers and `haop.toml`."""
     findings = [
         *_fences(status),
+        *_blocked(status),
         *(() if spec.follows else _primaries(spec, status)),
         *_missing_folder(status),
         *_mismatches(spec, status),
@@ -70,6 +81,11 @@ def _fences(status: ClusterStatus) -> Iterator[Finding]:
             message=f"{node.name} is fenced, but {problem}: {node.service.intruder}",
             hint=f"stop it and make {node.name} a standby: haop rejoin {node.name} (discards the writes it accepted)",
         )
+
+
+def _blocked(status: ClusterStatus) -> Iterator[Finding]:
+    if nodes := status.blocked:
+        yield Finding(code="port-blocked", severity=Severity.ERROR, message=blockage(nodes), hint=remedy(nodes[0]))
 
 
 def _primaries(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
@@ -258,6 +274,8 @@ def _node(status: ClusterStatus, spec: NodeSpec) -> Iterator[Finding]:
             yield Finding(
                 code="files-put-back", severity=Severity.ERROR, node=node.name, message=error.message, hint=error.hint
             )
+        case Unreachable(kind=NoAnswer.BLOCKED):
+            return  # reported as port-blocked
         case Unreachable():
             yield _unreachable(node)
         case Reachable() if node.server.role is Role.STANDBY and status.primary:
@@ -445,10 +463,15 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
 
 
 def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterator[Finding]:
+    unmounted = {name for name, service in sidecars.items() if service.problem is Problem.NOT_MOUNTED}
     for name, service in sidecars.items():
         if spec.sidecars[name].is_guard:  # it has findings of its own
             continue
-        if service.state is not State.RUNNING:
+        if name in unmounted and (wal := spec.sidecars[name].wal):
+            yield _not_mounted(spec, name, str(wal.parent))
+        elif name in unmounted and any(spec.sidecars[each].wal for each in unmounted):
+            continue  # the offsite copy needs the same folder
+        elif service.state is not State.RUNNING:
             state = State.STOPPED if service.state is State.ABSENT else service.state
             message = f"{name} is {state}" + (f": {service.remark}" if service.remark else "")
             log = (
@@ -468,6 +491,17 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
                 message=f"{name} is {service.remark}",
                 hint=f"see the output of its health check: docker inspect {spec.name}-{name}-1",
             )
+
+
+def _not_mounted(spec: ClusterSpec, name: str, folder: str) -> Finding:
+    then = f"{name} then starts by itself" if spec.hosts or spec.guard.enabled else "then: haop up"
+    return Finding(
+        code="addon-down",
+        severity=Severity.WARNING,
+        node=name,
+        message=f"{name} is stopped: the disk of {folder} is not mounted, or that folder is gone",
+        hint=f"mount it; {then}. If the disk is lost, name another folder in haop.toml, then: haop up",
+    )
 
 
 def _secrets(spec: ClusterSpec) -> Iterator[Finding]:

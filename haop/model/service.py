@@ -65,6 +65,7 @@ class Service:
     supervises: bool = False
     is_internal: bool = False  # haop adds and removes it by itself: it is never an orphan
     volume: Volume | None = None
+    has_cluster_folder: bool = False  # on Compose: a sidecar gets the volume that the nodes share
     # To their mount points; read-only. Over hosts they are paths of its host, on Compose folders among the records.
     folders: Mapping[str, str] = field(default_factory=dict)
     writable_folders: Mapping[str, str] = field(default_factory=dict)  # on Compose: among the records, too
@@ -116,6 +117,7 @@ class Problem(StrEnum):
 
     OUT_OF_MEMORY = "out of memory: the kernel killed it"
     CUT_OFF = "disconnected from the network"
+    NOT_MOUNTED = "its folder is missing, or its disk is not mounted"
     UNHEALTHY = "unhealthy"  # its own health check failed
 
 
@@ -133,6 +135,7 @@ class ServiceState:
     needs_rebuild: bool = False  # it is fenced, and only a new clone can make it a standby
     put_back: bool = False  # it is fenced, because its owner has put other files into its adopted volume
     problem: Problem | None = None  # `remark` has the details
+    has_failed: bool = False  # it was not stopped on purpose, and the runtime will not start it again
 
 
 @dataclass(frozen=True, slots=True)

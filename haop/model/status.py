@@ -1,6 +1,6 @@
 """The cluster as it is observed. A node that does not answer is a value, not an exception."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
@@ -10,7 +10,7 @@ from haop.errors import Degraded, HaopError, NoPrimary, Refused
 from haop.model.history import History, order
 from haop.model.lsn import Lsn
 from haop.model.server import Fork, Role, Sender, Server, Slot
-from haop.model.service import Endpoint, ServiceState
+from haop.model.service import Endpoint, ServiceState, State
 from haop.model.text import size
 
 FULL = "53300"  # too_many_connections
@@ -29,6 +29,12 @@ class NoAnswer(StrEnum):
     STARTING = "starting up or in recovery"
     BROKEN = "the query failed"
     DENIED = "the server is running, but refuses the connection"
+    BLOCKED = "the server works, but haop cannot reach its published port"
+
+    @property
+    def may_be_route(self) -> bool:
+        """Whether the way to the server may be at fault, because nothing came from the server itself."""
+        return self in {NoAnswer.SILENT, NoAnswer.REFUSED, NoAnswer.LOST}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +57,7 @@ class Unreachable:
     reason: str
     kind: NoAnswer | None = None  # the kind of failure, if the server was asked
     code: str | None = None  # SQLSTATE, if the server sent one
-    has_primary_data: bool = False  # the server is running, and its data are a primary's
+    has_primary_data: bool = False  # the server refuses haop or is blocked, and its data are a primary's
 
     @property
     def refuses(self) -> bool:
@@ -109,10 +115,15 @@ class ClusterStatus:
 
     @property
     def refusing_primary(self) -> Unreachable | None:
-        """A primary that is running but refuses haop; None if a primary answers."""
+        """A primary that is running but refuses haop, or whose port is blocked; None if a primary answers."""
         if self.primaries:
             return None
-        return next((n for n in self.nodes if isinstance(n, Unreachable) and n.refuses and n.has_primary_data), None)
+        return next((n for n in self.nodes if isinstance(n, Unreachable) and n.has_primary_data), None)
+
+    @property
+    def blocked(self) -> tuple[Unreachable, ...]:
+        """The nodes that work, but that haop cannot reach."""
+        return tuple(node for node in self.nodes if isinstance(node, Unreachable) and node.kind is NoAnswer.BLOCKED)
 
     def sender(self, name: str) -> Sender | None:
         """The primary's row of `pg_stat_replication` for that node; None if it is not connected."""
@@ -252,12 +263,28 @@ def history_includes(at: Lsn, timeline: int, current: int, end: Lsn, forks: Iter
 
 def refusal(node: Unreachable) -> str:
     """The message for a running server that refuses haop's connections."""
+    if node.kind is NoAnswer.BLOCKED:
+        return blockage([node])
     role = " as primary" if node.has_primary_data else ""
     return f"{node.name} is running{role}, but refuses haop's connections: {node.reason}"
 
 
+def blockage(nodes: Sequence[Unreachable]) -> str:
+    """The message for running servers whose published ports haop cannot reach."""
+    names, ports = " and ".join(node.name for node in nodes), ", ".join(str(node.endpoint) for node in nodes)
+    verb = "it is" if len(nodes) == 1 else "they are"
+    return f"haop cannot see {names}: {verb} running, but not reachable at {ports} ({nodes[0].reason})"
+
+
 def remedy(node: Unreachable) -> str:
     """The hint for a server that refuses haop's connections; a failover never helps."""
+    if node.kind is NoAnswer.BLOCKED and node.service.state is State.UNKNOWN:
+        return "start Docker, which serves these ports: sudo systemctl start docker"
+    if node.kind is NoAnswer.BLOCKED:
+        return (
+            "let this machine's firewall pass loopback and traffic to Docker's networks; "
+            "if a reload has removed Docker's rules: sudo systemctl restart docker"
+        )
     if node.code == FULL:
         return f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions"
     if "pg_hba.conf" in node.reason:  # its SQLSTATE is also that of other refusals; only this hint depends on the text

@@ -91,7 +91,7 @@ class ReportedRuntime(HostsRuntime):
             return ServiceState(State.STOPPED)
         if found["Running"] and not found["Restarting"]:
             return ServiceState(State.PAUSED if found["Paused"] else State.RUNNING, image=found["Image"])
-        return ServiceState(State.STOPPED, remark=logs.exit_reason(found), image=found["Image"])
+        return logs.stopped_state(found, found["Image"])
 
     def disk(self, name: str) -> DiskFacts | Gap:
         try:

@@ -17,6 +17,7 @@ import psycopg
 from haop.backup import commands as backup
 from haop.backup.repository import Health
 from haop.cluster import Cluster, certificate_expiry, hazards
+from haop.engines import blindness
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
@@ -44,7 +45,7 @@ _TROUBLED_SECONDS = 15.0  # between refreshes while there is a problem, so that 
 _SOONEST_SECONDS = 2.0
 _FAILOVERS = {"failover", "guard failover"}  # actions of the audit trail
 # The persistent connections of the sampler hide these.
-_REFUSALS = {"connections-full", "refuses-haop"}
+_REFUSALS = {"connections-full", "refuses-haop", "port-blocked"}
 _SECOND_WRITERS = {"fence-broken", "two-primaries"}
 _COLLATION = "collation-changed"
 
@@ -132,6 +133,8 @@ class Snapshot:
         if not any(finding.code == "no-primary" for finding in cached.findings):  # it may only refuse haop
             findings = tuple(finding for finding in findings if finding.code != "no-primary")
         replaced = [each for each in assess(self.spec, cached.status) if each.code not in _REFUSALS]
+        if self.status.blocked:
+            replaced += [each for each in cached.findings if each.code == "port-blocked"]
         return (*findings, *(each for each in cached.findings if each not in replaced and each not in findings))
 
     @property
@@ -211,8 +214,7 @@ class Sampler:
         with self._snapshot_lock:
             self._read_events()  # first, so that the message of a failover describes the time after it
             vitals = dict[str, ServerStats]()
-            nodes = tuple(self._pool.map(lambda name: self._probe(name, vitals), self._connections))
-            observed = ClusterStatus(nodes, SYSTEM_CLOCK.now())
+            observed = self._observe(vitals)
             if time.monotonic() - self._refreshed_at > _STALE_SECONDS:
                 self._slow = None  # for example because Docker does not answer
             is_overdue = time.monotonic() - (self._awaited_since or time.monotonic()) > _STALE_SECONDS
@@ -246,6 +248,17 @@ class Sampler:
 
     def assessment(self) -> Assessment:
         return status.observe(self._cluster)
+
+    def _observe(self, vitals: dict[str, ServerStats]) -> ClusterStatus:
+        def once() -> ClusterStatus:
+            vitals.clear()
+            nodes = tuple(self._pool.map(lambda name: self._probe(name, vitals), self._connections))
+            return ClusterStatus(nodes, SYSTEM_CLOCK.now())
+
+        cluster = self._cluster
+        if not cluster.deployment.has_service_network:
+            return once()
+        return blindness.observe(once, cluster.runtime, cluster.engine.role_on_disk)
 
     def _probe(self, name: str, vitals: dict[str, ServerStats]) -> NodeStatus:
         endpoint = self._cluster.runtime.endpoint(name)

@@ -5,8 +5,10 @@ from contextlib import suppress
 
 from haop.cluster import Cluster, orphans
 from haop.cluster.feature import features
+from haop.engines import blindness
 from haop.engines.base import EventCallback, Promotion
 from haop.errors import HaopError, Refused
+from haop.model.status import refusal, remedy
 from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
@@ -25,6 +27,10 @@ def plan(cluster: Cluster, to: str | None, *, accept_loss: bool = False) -> Prom
     if to:
         cluster.require_node(to)
     orphans.find(cluster)  # refuses if one of them is the primary: it would not be fenced
+    if cluster.deployment.has_service_network:
+        status = blindness.observe(cluster.engine.observe, cluster.runtime, cluster.engine.role_on_disk)
+        if working := status.refusing_primary:
+            raise Refused(f"{refusal(working)}; a failover only replaces a failed primary", hint=remedy(working))
     return cluster.engine.failover(to, accept_loss=accept_loss).plan
 
 

@@ -11,6 +11,7 @@ from typing import TypeAlias
 from haop import catalogue
 from haop.cluster import Cluster, access, capacity, disks
 from haop.cluster.feature import features
+from haop.engines import blindness
 from haop.engines.nodes import observe_servers
 from haop.errors import HaopError
 from haop.model import external_files
@@ -80,7 +81,7 @@ def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None
 def _observe(cluster: Cluster, *, whole: bool) -> Assessment:
     with cluster.accounts.sessions.reusing():
         try:
-            status = cluster.engine.observe()
+            status = blindness.observe(cluster.engine.observe, cluster.runtime, cluster.engine.role_on_disk)
         except (HaopError, OSError) as error:
             status = observe_servers(cluster.project.spec, cluster.runtime, cluster.accounts.admin)
             if not any(status.reachable):

@@ -255,6 +255,14 @@ class Runtime(Protocol):
         """The address of a running service on the applications' network; this machine may have no route to it."""
         return None
 
+    def answers_by_second_route(self, name: str) -> bool:
+        """Whether a node accepts a new session through no port of this machine; False if there is no such route.
+
+        Raises:
+            HaopError: it could not be asked.
+        """
+        return False
+
     def reverse_tunnel(self, place: Endpoint) -> AbstractContextManager[Endpoint]:
         """Expose a server of this machine to the nodes while the context is open; yields the address that they use."""
         return nullcontext(place)

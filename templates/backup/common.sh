@@ -5,6 +5,11 @@ refuse() {
     exit 78
 }
 
+exit_unmounted() {  # haop knows this exit code
+    log_line FATAL "the disk of $HAOP_REPOSITORY is not mounted" >&2
+    exit 72
+}
+
 # Prints a dot every five seconds: the caller takes a long silence for a hung Docker.
 start_keepalive() {
     while sleep 5 >/dev/null 2>&1 && script_is_running; do echo .; done >&2 &

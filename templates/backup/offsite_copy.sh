@@ -10,7 +10,17 @@ serve() {
         wait
         rm -f "$state"/lost "$state"/wal* "$state"/backups* "$state/partial"
     done &
+    if [ "$in_container" ]; then await_repository; fi
     wait
+}
+
+# A container sees a disk that is mounted late only after a restart. Not while a command reads the store: that needs no disk.
+await_repository() {
+    until [ -d "$repository/wal" ]; do
+        sleep 30 &
+        wait "$!"
+        if [ ! -d "$repository/wal" ] && ! grep -qsx rclone /proc/[0-9]*/comm; then exit_unmounted; fi
+    done
 }
 
 repeat_each_minute() {  # a function; returns when the line is lost

@@ -42,6 +42,7 @@ stop_all() {  # stops the whole process group
 }
 
 init_repository() {
+    require_mounted
     require_switched
     if ! mkdir -p "$wal" "$backups"; then refuse "cannot write to $repository: is its disk mounted?"; fi
     if [ ! -f "$repository/README.txt" ] || [ "${1:-}" ]; then { print_readme | write_file "$repository/README.txt"; } 2>/dev/null || true; fi

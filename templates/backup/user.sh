@@ -25,8 +25,8 @@ if [ "$image" ] && [ "$(id -u)" = 0 ]; then
         chmod -R u=rwX,go= "$HAOP_SECRETS"
         chown -R postgres:postgres "$HAOP_SECRETS"
         if [ "$patroni" ]; then
-            touch /etc/haop/.archived  # see had_archive
-            chown -h postgres:postgres /etc/haop/.archived
+            touch /etc/haop/.archived "$mount_record"  # see had_archive
+            chown -h postgres:postgres /etc/haop/.archived "$mount_record"
         fi
     fi
     become postgres sh "$0" "$@"

@@ -35,6 +35,7 @@ ANSWER
     if [ ! -s "$repository/version" ] && answer=$(primary_command 'SHOW server_version_num'); then
         echo "$((answer / 10000))" | write_file "$repository/version" 2>/dev/null || true
     fi
+    remember_mount
     if [ "$patroni" ] && ! had_archive; then printf '%s\n' "$system" >/etc/haop/.archived; fi
 }
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 
-from haop.engines import primary_setup
+from haop.engines import blindness, primary_setup
 from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.nodes import have_started, verify_replay
 from haop.engines.streaming import hints, recovery, restart, sync_standbys
@@ -13,10 +13,10 @@ from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.rejoin import rejoin
 from haop.engines.work import MAY_BE_STARTING
-from haop.errors import DeadlineExceeded, HaopError, NoPrimary
+from haop.errors import DeadlineExceeded, Degraded, HaopError, NoPrimary
 from haop.model.server import Role
 from haop.model.service import Service, ServiceState, State
-from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error
+from haop.model.status import FULL, ClusterStatus, Unreachable, blockage, no_primary_error, remedy
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, connected
 from haop.postgres.settings import with_user
@@ -282,6 +282,8 @@ class _Converging:
 
     def await_primary(self) -> None:
         if not self._is_primary_known():
+            if blocked := blindness.observe(self.members.observe, self.runtime, self.members.role_on_disk).blocked:
+                raise Degraded(blockage(blocked), hint=remedy(blocked[0]))
             with self.progress.step("wait for the primary to start"):
                 wait_until(
                     self._is_primary_known,

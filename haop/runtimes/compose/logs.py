@@ -1,6 +1,7 @@
 """The logs of containers, merged by time, and the reasons of their exits."""
 
 import queue
+import re
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from haop.errors import HaopError
 from haop.model.config.hosts import VOTER
-from haop.model.service import LastExit, LogLine, Problem
+from haop.model.service import LastExit, LogLine, Problem, ServiceState, State
 from haop.postgres import log
 from haop.runtimes.compose import damaged_log
 
@@ -18,13 +19,35 @@ if TYPE_CHECKING:
 
 _BATCH_SECONDS = 0.2
 _LINES_AT_FIRST = 10_000
+_NOT_MOUNTED = 72  # the exit code in templates/backup/common.sh
+# Docker has no codes for a failed start. Only the wording of a finding depends on these.
+_NO_SOURCE = re.compile(r"mount.*(no such file or directory|does not exist)")
+_PORT_IN_USE = re.compile(r"address already in use|port is already allocated")
 _ZERO_TIME = "0001-01-01"
+
+
+def stopped_state(state: Mapping[str, Any], image: str) -> ServiceState:
+    """The state of a container that does not run. Docker keeps an error only of a failed start, and then gives up."""
+    has_failed = bool(state["Error"]) and not state["Restarting"]
+    return ServiceState(
+        State.STOPPED, remark=exit_reason(state), image=image, problem=_problem(state), has_failed=has_failed
+    )
+
+
+def _problem(state: Mapping[str, Any]) -> Problem | None:
+    if state["OOMKilled"]:
+        return Problem.OUT_OF_MEMORY
+    if state["ExitCode"] == _NOT_MOUNTED or _NO_SOURCE.search(state["Error"]):
+        return Problem.NOT_MOUNTED
+    return None
 
 
 def exit_reason(state: Mapping[str, Any]) -> str | None:
     """Why a stopped container exited; None if it never ran."""
-    if state["OOMKilled"]:
-        return Problem.OUT_OF_MEMORY
+    if problem := _problem(state):
+        return problem
+    if _PORT_IN_USE.search(state["Error"]):
+        return "another program uses its port"
     if state["FinishedAt"].startswith(_ZERO_TIME):
         return None
     return f"exit code {state['ExitCode']}" + (f": {state['Error']}" if state["Error"] else "")

@@ -39,7 +39,7 @@ from haop.model.service import (
 from haop.project import Project, applied, own_folder
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
-from haop.runtimes.compose import applied_volume, bundle, preflight, scripts
+from haop.runtimes.compose import applied_volume, bundle, preflight, scripts, second_route
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
@@ -253,6 +253,11 @@ class ComposeRuntime(Runtime):
         networks = found["NetworkSettings"]["Networks"] if found else {}
         return networks.get(self._spec.name, {}).get("IPAddress") or None
 
+    def answers_by_second_route(self, name: str) -> bool:
+        others = [node.name for node in self._spec.nodes if node.name != name]
+        host = self.endpoint(name, peers=True).host
+        return second_route.accepts_session(self.stack.containers, self._spec.name, name, host, others)
+
     def run_script(self, service: Service, *arguments: str) -> str:
         return scripts.run_script(self.stack.containers, service, *arguments)
 
@@ -358,13 +363,8 @@ class ComposeRuntime(Runtime):
                 needs_rebuild=marker == fence_marker.STRANDED,  # Docker keeps restarting it
                 put_back=marker == fence_marker.PUT_BACK,
             )
-        problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
-        if not is_node(self._spec, name):
-            return ServiceState(State.STOPPED, remark=container_logs.exit_reason(state), image=image, problem=problem)
-        reason = container_logs.exit_reason(state)
-        return self._stopped_state(
-            name, ServiceState(State.STOPPED, remark=reason, image=image, intruder=intruder, problem=problem)
-        )
+        stopped = container_logs.stopped_state(state, image)
+        return self._stopped_state(name, replace(stopped, intruder=intruder)) if is_node(self._spec, name) else stopped
 
     def _stopped_state(self, name: str, known: ServiceState) -> ServiceState:
         """The state of a node that is not running, completed from its volume."""

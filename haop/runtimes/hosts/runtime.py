@@ -310,7 +310,7 @@ class HostsRuntime(Runtime):
         problem = Problem.OUT_OF_MEMORY if state["OOMKilled"] else None
         if state["Running"] and not state["Restarting"]:
             return ServiceState(State.RUNNING, remark=problem, image=image, problem=problem)
-        return ServiceState(State.STOPPED if has_data else State.ABSENT, remark=reason, image=image, problem=problem)
+        return replace(logs.stopped_state(state, image), state=State.STOPPED if has_data else State.ABSENT)
 
     def _has_database(self, stack: HostStack, name: str) -> bool:
         """`haop down` removes the containers and keeps the volumes: a container that never ran may have data."""

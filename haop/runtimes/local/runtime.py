@@ -18,7 +18,7 @@ import psutil
 
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.finding import Gap
-from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Service, ServiceState, State
+from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.project import CURRENT, STACK, Project, applied, own_folder
 from haop.project.records import APPLIED
@@ -174,6 +174,9 @@ class LocalRuntime(Runtime):
         if self._folders.has_file(name, _VERSION):
             needs_rebuild = fence_marker.needs_rebuild(self._folders.read_marker(name))
             return ServiceState(State.STOPPED, fenced, intruder=intruder, needs_rebuild=needs_rebuild)
+        if (sidecar := self._spec.sidecars.get(name)) and self._folders.record(name).exists():
+            lacks_folder = sidecar.wal and not os.path.exists(sidecar.wal)  # noqa: PTH110 - it never raises
+            return ServiceState(State.ABSENT, has_failed=True, problem=Problem.NOT_MOUNTED if lacks_folder else None)
         port = next((node.port for node in self._spec.nodes if node.name == name), None)
         holder = processes.port_holder(port) if port else None
         return ServiceState(State.ABSENT, fenced, remark=f"port {port} is in use by {holder}" if holder else None)
@@ -257,6 +260,7 @@ class LocalRuntime(Runtime):
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
         """PostgreSQL's fast shutdown: terminates sessions, writes a checkpoint, sends all WAL to the standbys."""
         if not (process := self.data.process(name)):
+            self._forget_sidecar(name)
             return
         self.resume(name)
         wait_until(  # an interrupted rewind would leave unusable data
@@ -279,7 +283,13 @@ class LocalRuntime(Runtime):
                 )
             else:
                 processes.kill(process)  # the node script is still cloning or searching for a primary
+        self._forget_sidecar(name)
         self._await_log(name)
+
+    def _forget_sidecar(self, name: str) -> None:
+        """A record without its process means that the sidecar has failed."""
+        if name in self._spec.sidecars:
+            self._folders.record(name).unlink(missing_ok=True)
 
     def work(self, name: str) -> Sequence[Work]:
         if not (process := self.data.process(name)):
@@ -292,6 +302,7 @@ class LocalRuntime(Runtime):
         """Kill the postmaster and all its children with SIGKILL."""
         if process := self.data.process(name):
             processes.kill(process)
+        self._forget_sidecar(name)
 
     def pause(self, name: str) -> None:
         """Freeze the postmaster and all its children with SIGSTOP. A process that waits for a disk stops later."""

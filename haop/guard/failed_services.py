@@ -1,0 +1,55 @@
+"""Starts the services that have failed and that nothing else would start: Docker gives up if a start itself fails.
+
+It runs in a thread of its own, and takes no lock: a backup disk that hangs must not delay a failover. The main loop
+starts the endpoints, and the nodes of a cluster that takes the writes.
+"""
+
+import threading
+from collections.abc import Collection
+
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.guard.problems import Problems, describe_error
+from haop.project import guard_hold, locks, relation, replacement
+from haop.project.audit import record
+from haop.project.relation import Stage
+from haop.system.clock import scaled
+
+_RETRY_SECONDS = 10.0
+
+
+def restart_until(cluster: Cluster, until: threading.Event, problems: Problems, *, but: Collection[str]) -> None:
+    """A failed attempt is no event: the service's finding has the cause."""
+    spec, runtime = cluster.project.spec, cluster.runtime
+    names = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard and name not in but]
+    names += [node.name for node in spec.nodes if spec.follows]
+    started: dict[str, str] = {}  # with the reason; recorded once they have kept running
+    while not until.wait(scaled(_RETRY_SECONDS)):
+        for name in names:
+            try:
+                if runtime.still_runs(name) and name not in started:
+                    continue
+                found = runtime.state(name)
+                if not found.has_failed:
+                    if why := started.pop(name, None):
+                        record(cluster.project, "guard restart", why, node=name)
+                elif not found.fenced and _may_start(cluster):
+                    runtime.start(cluster.services()[name])
+                    started[name] = found.remark or "its process ended"
+            except (HaopError, OSError) as error:
+                problems.report(f"restart {name}", describe_error(error))
+
+
+def _may_start(cluster: Cluster) -> bool:
+    """Not on a superseded machine, and not on replaced data before `haop up` has prepared the backups for them."""
+    project = cluster.project
+    if locks.command(project) or guard_hold.reason(project):
+        return False
+    if (
+        (replaced := replacement.pending(project))
+        and replaced.is_other_cluster
+        and replacement.Task.ARCHIVE in replaced.tasks
+    ):
+        return False
+    own = relation.read(project.records)
+    return own is None or own.stage is (Stage.FOLLOWER if project.spec.follows else Stage.SOURCE)
