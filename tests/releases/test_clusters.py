@@ -109,7 +109,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
             old.run(project, "restore-point", "twenty")
         trail, history = events(old, project), old.json(project, "drill", "history")
 
-        if runtime != "hosts":
+        if runtime != "hosts" and (runtime, commit) != ("local", FIRST):  # a copy of that one shares nothing
             assert_refused(copy_of(project), project, "down --volumes --yes")
 
         # The old guard still runs, and stack/ is the old one.
@@ -212,7 +212,7 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         old.run(project, "failover", "--yes")
         write(old, project, 11, 20)
         old.run(project, "down")
-        if commit in (LATER if runtime == "local" else [LAST]):  # the others leave no trace of their folder
+        if commit in (LATER if runtime == "local" else [LAST]):  # of the others a copy shares nothing, or is not known
             assert_refused(copy_of(project), project, "restore --latest --yes")
 
         assert healthy_primary(project, "up", "--yes") == "db2"

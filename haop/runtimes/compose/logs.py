@@ -3,7 +3,7 @@
 import queue
 import re
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -53,10 +53,15 @@ def exit_reason(state: Mapping[str, Any]) -> str | None:
     return f"exit code {state['ExitCode']}" + (f": {state['Error']}" if state["Error"] else "")
 
 
+def has_stopped(container: Mapping[str, Any]) -> bool:
+    """Whether the container has ever stopped; it may be running again."""
+    return not container["State"]["FinishedAt"].startswith(_ZERO_TIME)
+
+
 def unexpected_exit(name: str, container: Mapping[str, Any]) -> LastExit | None:
     """An unexpected exit of a container; None if there was none."""
     state = container["State"]
-    if state["FinishedAt"].startswith(_ZERO_TIME):
+    if not has_stopped(container):
         return None
     if state["OOMKilled"]:
         reason: str = Problem.OUT_OF_MEMORY
@@ -79,16 +84,25 @@ def parse_time(text: str) -> datetime:
     return datetime.fromisoformat(f"{whole}.{rest[:3]:0<3}+00:00")
 
 
-def merged(logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | None) -> Iterator[LogLine]:
+def merged(
+    logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | None, intact: Collection[str] = ()
+) -> Iterator[LogLine]:
     """The log entries of several services by time; with `follow`, new ones are sorted five times a second.
 
     Args:
         logs: the `Containers` of each service, by service name.
         follow: whether to wait for new entries.
         since: the time of the oldest entry.
+        intact: the services whose logs need no check for damage.
     """
+
+    def past(name: str) -> Iterator[str]:
+        if name in intact:
+            return logs[name].log(name, since, follow=False)
+        return damaged_log.lines(logs[name], name, since)
+
     shown = since
-    old = (_parse(damaged_log.lines(containers, name, since), name) for name, containers in logs.items())
+    old = (_parse(past(name), name) for name in logs)
     for line in log.merged(old, since):
         yield line
         shown = line.at

@@ -434,10 +434,12 @@ class ComposeRuntime(Runtime):
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
     ) -> Iterator[LogLine]:
         """The containers' logs, as long as the containers exist."""
-        existing = [name for name in names if self.stack.containers.inspect(name)]
+        existing = {name: found for name in names if (found := self.stack.containers.inspect(name))}
         if not newest_first:
             logs = dict.fromkeys(existing, self.stack.containers)
-            yield from container_logs.merged(logs, follow=follow, since=since)
+            # Saves `haop status` a request: a container that has never stopped has seen no power cut.
+            intact = [name for name, found in existing.items() if since and not container_logs.has_stopped(found)]
+            yield from container_logs.merged(logs, follow=follow, since=since, intact=intact)
         for name in existing if newest_first else ():
             yield from container_logs.newest_first(self.stack.containers, name)
 
