@@ -13,7 +13,7 @@ from docker.errors import APIError, NotFound
 
 from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer, Override
 from haop.adoption.service_keys import READ_VARIABLES
-from haop.docker import registry
+from haop.docker import listing, registry
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
 from haop.docker.volumes import exists, users
@@ -73,7 +73,8 @@ class OldContainerClient:
         in_folder = [
             c for c in of_service if folder and Path(c["Labels"].get(_FOLDER, "/")).resolve() == folder.resolve()
         ]
-        found = in_folder or named or of_service or users(self._client, reference, stopped=True)
+        found = listing.existing(self._client, in_folder or named or of_service)
+        found = found or users(self._client, reference, stopped=True)
         if len(found) != 1:
             names = ", ".join(sorted(c["Names"][0].lstrip("/") for c in found))
             if found:
@@ -148,7 +149,8 @@ class OldContainerClient:
         """The newest container of the adopted service, as Docker lists it; with or without haop's lines."""
         labels = [f"{_STACK}={lines.project.name}", f"{_SERVICE}={lines.service}", f"{_ONEOFF}=False"]
         with translate_errors("list containers"):
-            return next(iter(self._client.containers(all=True, filters={"label": labels})), None)
+            listed = self._client.containers(all=True, filters={"label": labels})
+        return next(iter(listing.existing(self._client, listed)), None)
 
     def with_exact_image(self, old: OldContainer) -> OldContainer:
         """A tag may move to an image whose libraries sort text differently, but `haop upgrade` needs it."""
@@ -343,9 +345,9 @@ class OldContainerClient:
         """The variables of a container, and of the running ones of its Compose project."""
         configs = [found["Config"]]
         if stack := (found["Config"]["Labels"] or {}).get(_STACK):
-            with translate_errors(f"inspect the containers of {stack}"), suppress(NotFound):
+            with translate_errors(f"inspect the containers of {stack}"):
                 listed = self._client.containers(filters={"label": f"{_STACK}={stack}"})
-                configs += [self._client.inspect_container(each["Id"])["Config"] for each in listed]
+            configs += [details["Config"] for _, details in listing.inspected(self._client, listed)]
         return [pair for config in configs for pair in _variables(config)]
 
     def _work(self, container: str) -> list[Work]:
@@ -394,27 +396,26 @@ class OldContainerClient:
         own = {f"container:{found['Id']}", f"container:{found['Name'].lstrip('/')}"}
         with translate_errors("list containers"):
             listed = [each for each in self._client.containers() if IDENTITY not in each["Labels"]]
-        return _names(each for each in listed if each.get("HostConfig", {}).get("NetworkMode") in own)
+        sharing = (each for each in listed if each.get("HostConfig", {}).get("NetworkMode") in own)
+        return _names(listing.running(self._client, sharing))
 
     def _socket_users(self, own_id: str, mounts: Sequence[Mount]) -> dict[str, tuple[str, ...]]:
         shared = (mount.source for mount in mounts if mount.at in _SOCKET_FOLDERS)
-        others = [each for source in shared for each in users(self._client, source) if each["Id"] != own_id]
-        with translate_errors("inspect the containers that use its socket"):
-            configs = {_names([each])[0]: self._client.inspect_container(each["Id"])["Config"] for each in others}
+        others = [each for source in shared for each in users(self._client, source, besides=own_id)]
+        configs = {_names([each])[0]: details["Config"] for each, details in listing.inspected(self._client, others)}
         return {name: tuple(value for _, value in _variables(config)) for name, config in configs.items()}
 
-    def _neighbours(self, found: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-        listed: dict[str, Mapping[str, Any]] = {}
+    def _neighbours(self, found: Mapping[str, Any]) -> list[listing.Entry]:
+        listed: dict[str, listing.Entry] = {}
         for network in found["NetworkSettings"]["Networks"]:
             if network not in _SHARED_NETWORKS:
                 with translate_errors(f"inspect the network {network}"):
                     listed |= {c["Id"]: c for c in self._client.containers(filters={"network": network})}
-        return [each for key, each in listed.items() if key != found["Id"]]
+        return listing.running(self._client, (each for key, each in listed.items() if key != found["Id"]))
 
     def _volume_users(self, own_id: str, mounts: Sequence[Mount], data: str) -> tuple[str, ...]:
         taken = AdoptedVolume.of(mounts, data, 15) if data else None
-        others = [c for c in users(self._client, taken.volume) if c["Id"] != own_id] if taken else []
-        return tuple(sorted(c["Names"][0].lstrip("/") for c in others))
+        return _names(users(self._client, taken.volume, besides=own_id)) if taken else ()
 
 
 @contextmanager

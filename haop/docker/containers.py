@@ -13,7 +13,7 @@ from typing import Any, Literal
 import docker
 from docker.errors import APIError, DockerException, NotFound
 
-from haop.docker import kernel
+from haop.docker import kernel, listing
 from haop.docker.engine import connect, run_inside, stop_container, translate_errors, with_retries
 from haop.docker.files import ContainerFiles, VolumeCache, packed
 from haop.docker.volumes import exists, servers, users
@@ -163,7 +163,7 @@ class Containers:
             self._remember_others(listed, service)
             listed = [each for each in listed if each["Labels"].get(_SERVICE) == service]
             self._check(listed)
-        if len(listed) > 1:
+        if len(listed) > 1 and len(listed := listing.existing(self.client, listed)) > 1:
             names = " and ".join(container["Names"][0].lstrip("/") for container in listed)
             raise Refused(f"{service} has more than one container: {names}", hint="remove the stopped one: docker rm")
         if listed:
@@ -295,7 +295,7 @@ class Containers:
         """
         if not self.visible_to_kernel(peers) or not (own := self.cached_id(service)) or kernel.has_processes(own):
             return False
-        return not [each for each in users(self.client, self._volume(service)) if each["Id"] != own]
+        return not users(self.client, self._volume(service), besides=own)
 
     def visible_to_kernel(self, services: Sequence[str]) -> bool:
         """Whether container processes are visible to this kernel. One visible container proves it."""

@@ -12,23 +12,28 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
+from haop.docker import listing
 from haop.docker.engine import translate_errors, with_retries
 from haop.errors import Refused
 
 INTERNAL = "io.haop.internal"  # the label of a container that haop adds and removes by itself
 
 
-def users(client: docker.APIClient, volume: str, *, stopped: bool = False) -> list[dict[str, Any]]:
+def users(
+    client: docker.APIClient, volume: str, *, stopped: bool = False, besides: str | None = None
+) -> list[dict[str, Any]]:
     """The running containers that mount a volume or a folder of this machine; with `stopped`, all containers.
 
-    This includes containers that mount the volume's folder, or one below it, by its path; but not the guard.
+    This includes containers that mount the volume's folder, or one below it, by its path; but not the guard, nor
+    the container with the ID `besides`.
     """
     with translate_errors(f"list the containers that use {volume}"):
         listed: list[dict[str, Any]] = client.containers(all=stopped)
     mounts = (mount for container in listed for mount in container["Mounts"] if mount.get("Name") == volume)
     folder = next((mount["Source"] for mount in mounts if mount.get("Source")), None) or _folder(client, volume)
-    others = (container for container in listed if INTERNAL not in container["Labels"])
-    return [c for c in others if any(_mounts_volume(mount, volume, folder) for mount in c["Mounts"])]
+    others = (c for c in listed if INTERNAL not in c["Labels"] and c["Id"] != besides)
+    found = [c for c in others if any(_mounts_volume(mount, volume, folder) for mount in c["Mounts"])]
+    return listing.existing(client, found) if stopped else listing.running(client, found)
 
 
 def _folder(client: docker.APIClient, volume: str) -> str:

@@ -163,10 +163,11 @@ def _check_port(containers: "Containers", name: str, port: int) -> None:
                 hint=f"set the port back to {', '.join(bound)}, run haop down, then change it",
             )
         return
-    holder: str | None = None
-    for other in containers.client.containers():
-        if any(published.get("PublicPort") == port for published in other["Ports"] or ()):
-            holder = f"the container {other['Names'][0].lstrip('/')}"
+    from haop.docker import listing  # noqa: PLC0415 - imports Docker's library, which is slow
+
+    listed = (c for c in containers.client.containers() if any(p.get("PublicPort") == port for p in c["Ports"] or ()))
+    others = listing.running(containers.client, listed)
+    holder = f"the container {others[0]['Names'][0].lstrip('/')}" if others else None
     if holder := holder or processes.port_holder(port):
         raise Refused(
             f"port {port} of {name} is in use by {holder}", hint=f"stop it, or give {name} another port in haop.toml"

@@ -1,0 +1,33 @@
+"""Confirms entries of Docker's list of containers.
+
+The list is a copy that Docker updates after it has flushed a container's state. So it may still show a container whose
+stop Docker has answered. An inspection waits for that update, so narrow the list first.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Any, TypeAlias
+
+import docker
+from docker.errors import NotFound
+
+from haop.docker.engine import translate_errors
+
+Entry: TypeAlias = dict[str, Any]
+
+
+def running(client: docker.APIClient, listed: Iterable[Entry]) -> list[Entry]:
+    """Those that still run; this includes a container that is paused, or waits for a restart."""
+    return [entry for entry, details in inspected(client, listed) if details["State"]["Running"]]
+
+
+def existing(client: docker.APIClient, listed: Iterable[Entry]) -> list[Entry]:
+    """Those that are neither removed nor being removed."""
+    return [entry for entry, details in inspected(client, listed) if details["State"]["Status"] != "removing"]
+
+
+def inspected(client: docker.APIClient, listed: Iterable[Entry]) -> Iterator[tuple[Entry, dict[str, Any]]]:
+    """Each entry with its details, unless the container is gone."""
+    for entry in listed:
+        with translate_errors("inspect a container"), suppress(NotFound):
+            yield entry, client.inspect_container(entry["Id"])

@@ -1,0 +1,75 @@
+"""Docker's list still shows a container that has just been stopped or removed."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+from docker.errors import NotFound
+
+from haop.adoption.container import OldContainerClient
+from haop.docker import volumes
+from haop.docker.containers import Containers
+from haop.errors import HaopError
+from haop.runtimes.compose import preflight
+from tests import support
+
+PORT = support.free_ports(1)
+
+
+def engine(**states):
+    """It lists all these containers as running; an inspection shows their states."""
+
+    def inspect(name):
+        if states[name] == "gone":
+            raise NotFound(name)
+        state = {"Status": states[name], "Running": states[name] == "running", "Restarting": False}
+        return {"State": state, "Config": {"Env": [f"NAME={name}"]}}
+
+    common = {"Labels": {"com.docker.compose.service": "db"}, "Ports": [{"PublicPort": PORT}]}
+    common["Mounts"] = [{"Name": "shop_db1", "Source": "/volumes/shop_db1"}]
+    listed = [{"Id": name, "Names": [f"/{name}"], **common} for name in states]
+    return Mock(containers=lambda **_: listed, inspect_container=Mock(side_effect=inspect))
+
+
+def stack(client):
+    return Containers("shop", None, connect=lambda: client)
+
+
+def move(client):
+    old = OldContainerClient(client)
+    old._in_volume = lambda *_: (0, "")
+    old.move("old", "postgres:17", SimpleNamespace(volume="shop_db1"), "shop")
+
+
+READERS = {
+    "adopt": move,
+    "volume": lambda client: volumes.check_adopted(client, "db1", "shop_db1"),
+    "port": lambda client: preflight._check_port(stack(client), "db1", PORT),
+    "fence": lambda client: stack(client).kill_volume_users("db1"),
+}
+
+
+@pytest.mark.parametrize("reader", READERS)
+def test_only_a_container_that_still_runs_is_in_the_way(reader):
+    READERS[reader](engine(old="exited", helper="gone"))
+    with pytest.raises(HaopError, match="container other"):
+        READERS[reader](engine(old="exited", other="running"))
+
+
+@pytest.mark.parametrize("state", ["gone", "removing"])
+def test_removed_container_is_not_that_of_its_service(state):
+    client = engine(old=state, new="running")
+    lines = SimpleNamespace(project=SimpleNamespace(name="shop"), service="db")
+    assert stack(client).id("db") == OldContainerClient(client).of_service(lines)["Id"] == "new"
+
+
+def test_removed_container_hides_no_variables_of_the_others():
+    own = {"Config": {"Labels": {"com.docker.compose.project": "shop"}}}
+    assert OldContainerClient(engine(job="gone", app="running")).variables(own) == [("NAME", "app")]
+
+
+def test_proof_of_death_does_not_wait_for_an_inspection_of_the_dead_container():
+    containers = stack(client := engine(own="exited"))
+    containers.adopted, containers.visible_to_kernel = {"db": "shop_db1"}, lambda _: True
+    assert containers.is_confirmed_dead("db", ())
+    client.inspect_container.assert_not_called()
