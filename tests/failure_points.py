@@ -1,4 +1,4 @@
-"""Failure injection: runs a haop command that signals itself at a named point, and asserts that it got there.
+"""Failure injection: runs a haop command that signals itself or fails at a named point, and asserts that it got there.
 
 A point is "before NAME" or "after NAME". NAME is the dotted path of a function of haop, or a regular expression for
 the beginning of a step's title. "during FUNCTION" is the moment at which that function reports progress to the callback
@@ -19,10 +19,13 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest.mock import patch
 
+from haop.errors import HaopError
 from haop.system.waiting import wait_until
 
 START = "start"  # the point at which the command begins
 VERIFIED = "after verify: every standby"  # the last step of every command that starts a cluster
+INJECTED = "an injected error"
+_ERROR, _LASTING_ERROR = "error", "lasting error"  # in place of a signal
 _STEP = "haop.cli.output.console.Steps.step"
 _SECONDS = 240
 
@@ -49,6 +52,15 @@ def interrupt(arguments, at, *, number=signal.SIGKILL, sooner=None):
         assert process.returncode == (-number if number is signal.SIGKILL else 130), output
         print(f"{number.name} {reached()}; its output:\n{output}")
         return output
+
+
+def fail(arguments, at, *, lasting=False):
+    """Run haop, which gets an error at that point; with `lasting`, whenever it is there. Returns its last line."""
+    with _started(arguments, at, _LASTING_ERROR if lasting else _ERROR, None) as (process, reached):
+        output, _ = process.communicate(timeout=_SECONDS)
+        print(f"error {at}; its output:\n{output}")
+        assert (reached(), process.returncode, INJECTED in output, "Traceback" in output) == (at, 1, True, False)
+        return output.splitlines()[-1].removeprefix("hint:").strip()
 
 
 @contextmanager
@@ -117,17 +129,19 @@ def _main():
     record, at, number, sooner = json.loads(sys.argv.pop(1))
     once = threading.Lock()
 
-    def fail(where):
-        if once.acquire(blocking=False):
+    def inject(where):
+        if once.acquire(blocking=False) or number == _LASTING_ERROR:
             Path(record).write_text(str(where))
+            if number in {_ERROR, _LASTING_ERROR}:
+                raise HaopError(INJECTED)
             os.kill(os.getpid(), number)
 
     def start_timer():
-        timer = threading.Timer(sooner.seconds, fail, [sooner])
+        timer = threading.Timer(sooner.seconds, inject, [sooner])
         timer.daemon = True
         timer.start()
 
-    _hook(at, lambda: fail(at))
+    _hook(at, lambda: inject(at))
     if sooner := sooner and Timer(*sooner):
         start_timer() if sooner.since == START else _hook(sooner.since, start_timer)
     main()

@@ -7,19 +7,20 @@ that is too old for a cluster is copied instead: see `dump.py`.
 
 import json
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 from haop.adoption import accounts, application, dump, override, placeholder, plan, problems, proof, record, undo
 from haop.adoption.container import OldContainerClient, connect_client
+from haop.adoption.outage import AdoptionOutage
 from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.endpoint.config import PrimaryEndpoint
-from haop.errors import CommandFailed, HaopError, Refused
+from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding
 from haop.model.service import State
@@ -84,10 +85,13 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
         connect_client() as docker,
     ):
         try:
-            with audited(project, "adopt", node="db1") as outcome:
+            with ExitStack() as watch, audited(project, "adopt", node="db1") as outcome:
+                outage = AdoptionOutage(cluster, docker, progress)
+                if not state.moved:
+                    watch.enter_context(outage.ended_on_error(proof.Failed, _RehearsalFailed, NotPlaced))
                 outcome.detail = f"{state.container}, volume {state.taken.volume}"
                 is_resumed = state.moved and not state.done
-                state = _take_over(cluster, state, docker, progress, passwords)
+                state = _take_over(cluster, state, docker, progress, passwords, before_switch=outage.switch)
                 if not state.done:
                     replacement.begin(project, "adopt", statistics=bool(state.dump))
                 assessment = up.up(cluster, progress)
@@ -106,7 +110,13 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
 
 
 def _take_over(
-    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
+    cluster: Cluster,
+    state: Record,
+    docker: OldContainerClient,
+    progress: Progress,
+    passwords: Sequence[str],
+    *,
+    before_switch: Callable[[], None],
 ) -> Record:
     """All steps until the application works with db1.
 
@@ -139,7 +149,9 @@ def _take_over(
         return state
     before = {} if state.dump else _settings(cluster, state, docker)
     with proof.client(cluster, state) as client, defer_signals():  # the application has no database meanwhile
-        return _switch(cluster, _move(cluster, state, docker, progress), client, before, progress)
+        state = _move(cluster, state, docker, progress)
+        before_switch()
+        return _switch(cluster, state, client, before, progress)
 
 
 def outages(assessment: status.Assessment) -> list[Finding]:
@@ -227,7 +239,7 @@ def _create(cluster: Cluster, progress: Progress) -> None:
 def _restore(
     cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
 ) -> Record:
-    """Stop the old container, and fill the volume of db1 from a dump. After any failure the old one runs again."""
+    """Stop the old container, and fill the volume of db1 from a dump. After Ctrl-C the old one runs again."""
     assert state.dump
     spec, root, old = cluster.project.spec, cluster.project.root, docker.find(state.container)
     containers = Containers(spec.name, cluster.secrets.cluster_id)
@@ -253,7 +265,7 @@ def _restore(
             docker.stop(old.id, old_image=True)
         checksum = transfer.run(accounts.script(cluster, state.accounts, server, known), progress)
         _require_unchanged(cluster, state, checksum, hint=None)
-    except BaseException:
+    except KeyboardInterrupt:
         with defer_signals(), progress.step(f"start {old.name} again, with all its data"):
             docker.start(docker.find(old.name).id, state.restart)
         raise
@@ -309,7 +321,7 @@ def _switch(
             node.result()
         with progress.step(f"connect as {cluster.project.spec.owner}, compare the settings"):
             proof.verify(cluster, state, client, before)
-    except (proof.Failed, CommandFailed) as error:
+    except HaopError as error:
         if state.dump:  # its old volume gets none of the commits that were made since
             has_run = bool(held_until) and runtime.state(_ENDPOINT).state is State.RUNNING
             if lines:

@@ -3,6 +3,8 @@
 The cluster stays the same, and so do its backups: a restore can return to the time before.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from haop.adoption import placeholder
@@ -69,7 +71,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Asses
     secrets = cluster.secrets
     own = ["postgres", service.login, secrets.replication_user, secrets.rewind_user, secrets.monitor_user]
     with audited(cluster.project, "adopt --afresh"):
-        with progress.step("drop the databases and roles"):
+        with _incomplete_on_error(), progress.step("drop the databases and roles"):
             with databases.primary(cluster) as link:
                 _run_each(link, query("adoption/empty_server"))
             for name in _KEPT:
@@ -79,7 +81,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Asses
                         _run_each(link, _OTHER_ROLES, statement, own)
             with databases.primary(cluster) as link:
                 _run_each(link, _OTHER_ROLES, "DROP ROLE %I", own)
-        with progress.step(f"create the database {service.database}, run the init scripts"):
+        with _incomplete_on_error(), progress.step(f"create the database {service.database}, run the init scripts"):
             with databases.primary(cluster) as link:
                 if service.password:  # either may be new
                     roles.ensure_superuser(link, service.login, service.password)
@@ -89,6 +91,16 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Asses
         placeholder.mark(cluster, state)
         replacement.begin(cluster.project, "adopt --afresh")
         return up.up(cluster, progress)
+
+
+@contextmanager
+def _incomplete_on_error() -> Iterator[None]:
+    """The server runs, so there is nothing to start; but the application has no database that it could use."""
+    try:
+        yield
+    except Exception as error:
+        error.add_note("the database is down (not created completely); remove the cause, then: haop adopt --afresh")
+        raise
 
 
 def _run_each(link: BoundedConnection, statements: str, *parameters: object) -> None:

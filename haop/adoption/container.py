@@ -16,7 +16,7 @@ from haop.adoption.service_keys import READ_VARIABLES
 from haop.docker import listing, registry
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
-from haop.docker.volumes import exists, users
+from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
 from haop.postgres.connection import Login, query
@@ -286,12 +286,13 @@ class OldContainerClient:
                     self._client.kill(container, "SIGINT")
             stop_container(self._client, container, "the database", _STOP_SECONDS, lambda: self._work(container))
 
-    def start(self, container: str, restart: str) -> None:
-        """Start the container with its former restart policy."""
-        name, _, count = restart.partition(":")
+    def start(self, container: str, restart: str | None) -> None:
+        """Start the container with its former restart policy, if that is known."""
         with translate_errors("start the container"):
-            policy = {"Name": name, "MaximumRetryCount": int(count or 0)}
-            self._client.update_container(container, restart_policy=policy)  # type: ignore[arg-type]  # any name
+            if restart:
+                name, _, count = restart.partition(":")
+                policy = {"Name": name, "MaximumRetryCount": int(count or 0)}
+                self._client.update_container(container, restart_policy=policy)  # type: ignore[arg-type]  # any name
             self._client.start(container)
 
     def move(self, container: str, image: str, taken: AdoptedVolume, cluster: str) -> None:
@@ -309,6 +310,11 @@ class OldContainerClient:
         if code:
             hint = f"docker start {container}, then run haop adopt again" if code == 3 else "run haop adopt again"
             raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
+
+    def require_no_server(self, taken: AdoptedVolume) -> None:
+        """Raise `HaopError` if PostgreSQL runs on the volume: its lock file does not work between containers."""
+        if names := _names(servers(self._client, taken.volume)):
+            raise HaopError(f"container {', '.join(names)} runs PostgreSQL on {taken.volume}")
 
     def move_back(self, image: str, taken: AdoptedVolume, slots: Sequence[str]) -> None:
         """Restore the former path and settings of a stopped primary's data directory, and drop these slots.

@@ -10,7 +10,7 @@ from haop.engines.base import ignore_event
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import application_stack, process
 from haop.model.server import Role
-from haop.operations import down, failover, render, status, up
+from haop.operations import down, failover, outage, render, status, up
 from haop.project import losses, replacement
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -43,7 +43,7 @@ def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessm
     """
     spec, runtime = cluster.project.spec, cluster.runtime
     others = _others_with_data(cluster, node)
-    with audited(cluster.project, "adopt --use-files", node=node):
+    with _Outage(cluster, progress).ended_on_error(), audited(cluster.project, "adopt --use-files", node=node):
         runtime.stop(node)
         with progress.step(f"recover the files in the volume of {node}"):
             highest, note = _history(cluster)
@@ -71,7 +71,7 @@ def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessmen
     """
     if not _others_with_data(cluster, node):
         raise Refused("no other node has data: these files are the only ones", hint="haop adopt --use-files")
-    with audited(cluster.project, "adopt --discard-files", node=node):
+    with _Outage(cluster, progress).ended_on_error(), audited(cluster.project, "adopt --discard-files", node=node):
         complete = () if losses.read(cluster.project) else application_stack.complete_nodes(cluster.project)
         cluster.runtime.stop(node)
         with progress.step(f"delete the files in the volume of {node}"):
@@ -83,6 +83,17 @@ def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessmen
                 if failover.execute(cluster, None, ignore_event).node in complete:
                     losses.forget(cluster.project)  # without the primary's disk, the failover cannot know that
         return up.up(cluster, progress)
+
+
+class _Outage(outage.Outage):
+    """No node starts while the decision on the files is not carried out."""
+
+    def start(self) -> None:
+        adopted_volume.require_own_files(cluster := self.cluster)
+        _start(cluster, self.progress)
+
+    def remedy(self) -> str:
+        return "remove the cause, then see what is left to do: haop up"
 
 
 def _others_with_data(cluster: Cluster, node: str) -> list[str]:

@@ -308,6 +308,7 @@ class Record:
     dump: Dump | None = None
     postgres: int | None = None  # the cluster's first version; older releases did not record it
     image: str = ""  # of the old container, as the user wrote it; the same
+    restart_policy: str | None = None  # of the old container; the same
     is_marked: bool = False  # see `haop.adoption.placeholder`
     prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
@@ -328,6 +329,7 @@ class Record:
             dump=adoption.dump,
             postgres=adoption.spec.postgres,
             image=old.image_name,
+            restart_policy=old.restart,
         )
 
     @classmethod
@@ -347,12 +349,12 @@ class Record:
         return changed
 
     @property
-    def restart(self) -> str:
-        """The restart policy that the old container had."""
+    def restart(self) -> str | None:
+        """The restart policy that the old container had; None if an older release has not recorded it."""
         if self.dump:
             return self.dump.restart
         found = re.search(r"--restart=(\S+)", " ".join(self.undo))
-        return found[1] if found else "no"
+        return found[1] if found else self.restart_policy
 
     def require_named(self, name: str) -> None:
         """Raise `Refused` unless that is the adopted container, its volume or its service."""

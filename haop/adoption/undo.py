@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 
-from haop.adoption import application, dump, override, placeholder, renamed
+from haop.adoption import application, dump, override, placeholder, renamed, service
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override, Record
 from haop.backup.repository import local_time
@@ -18,7 +18,7 @@ from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.spec import node_image
-from haop.operations import down, switchover, up
+from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
 from haop.project import STATE, guard_hold, relation
 from haop.project.audit import audited
@@ -121,7 +121,8 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
         HaopError: a step failed; the same command resumes from there.
     """
     root, spec = cluster.project.root, cluster.project.spec
-    with audited(cluster.project, "adopt --undo") as outcome, connect_client() as docker:
+    watch = _Outage(cluster, progress).ended_on_error()
+    with watch, audited(cluster.project, "adopt --undo") as outcome, connect_client() as docker:
         outcome.detail, outcome.loss = f"{state.container}, volume {state.taken.volume}", lost
         if not state.released:
             with guard_hold.hold(cluster.project):
@@ -160,6 +161,43 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
     return root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
 
 
+class _Outage(outage.Outage):
+    """The cluster starts again until it has released the volume; from then on only the single container may."""
+
+    def cause(self) -> str | None:
+        if not (state := self._without_cluster()):
+            return super().cause()
+        with connect_client() as docker:
+            found = docker.of_service(state.override) if state.override else {"Id": state.id}
+            old = docker.find(found["Id"]) if found else None
+        return None if old and old.running and not old.managed_by_haop else f"{state.container} is stopped"
+
+    def start(self) -> None:
+        if not (state := self._without_cluster()):
+            try:
+                super().start()
+            finally:  # after that: it needs the cluster's network
+                service.start(self.cluster, self.progress)
+            return
+        with connect_client() as docker, self.progress.step(f"start {state.container}"):
+            docker.require_no_server(state.taken)
+            if not state.dump:
+                _move_back(self.cluster, state, docker)
+            _start(docker, state)
+
+    def result(self) -> str:
+        where = state.container if (state := self._without_cluster()) else "the cluster"
+        return f"{super().result()}, in {where}; to go on: haop adopt --undo"
+
+    def remedy(self) -> str:
+        return "remove the cause, then: haop adopt --undo" if self._without_cluster() else super().remedy()
+
+    def _without_cluster(self) -> Record | None:
+        """The record, unless the cluster has the data."""
+        state = Record.read(self.project.root)
+        return state if state and (state.released or not state.moved) else None
+
+
 def _others_may_be_primary(cluster: Cluster) -> bool:
     return any(cluster.may_be_primary(node.name) for node in cluster.project.spec.nodes if node.name != "db1")
 
@@ -188,9 +226,8 @@ def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
 def _start(docker: OldContainerClient, state: Record) -> tuple[OldContainer, OldServer]:
     if compose_override := state.override:
         override.remove(compose_override)
-        if state.dump:
-            with suppress(HaopError):  # unless the endpoint has replaced it; Compose would not restore its policy
-                docker.start(state.id, state.restart)
+        with suppress(HaopError):  # unless the endpoint has replaced it; Compose would not restore its policy
+            docker.start(state.id, state.restart)
         try:
             application.start(compose_override.project, compose_override.service)
         except CommandFailed as error:

@@ -1,7 +1,7 @@
 """`haop restore` of the whole cluster, which keeps the current data, and `haop rebuild --from-backup`."""
 
 import shlex
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import TYPE_CHECKING
@@ -17,7 +17,7 @@ from haop.engines.nodes import observe_after_stall
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config import limits
 from haop.model.service import State
-from haop.operations import declared, status, up
+from haop.operations import declared, outage, status, up
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import guard_hold, relation, replacement
@@ -107,7 +107,7 @@ class ClusterRestore:
         """
         cluster, node, recovery = self._cluster, self._plan.node, self._plan.recovery
         before = recovery.repository.history
-        with audited(cluster.project, "restore", node=node) as outcome:
+        with ExitStack() as watch, audited(cluster.project, "restore", node=node) as outcome:
             # The archive may not have seen the latest promotion.
             nodes = cluster.engine.observe().reachable
             highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
@@ -127,6 +127,7 @@ class ClusterRestore:
                     raise Refused(f"{problem}; nothing was changed", hint=hint)
                 lost = require_hosts(cluster, despite_lost=True)
                 prepare_replacement(cluster)
+                watch.enter_context(_Outage(cluster, progress, highest).ended_on_error())
                 with progress.step("stop all nodes; their data are kept until the new ones are complete"):
                     self._replacing_since = SYSTEM_CLOCK.now()
                     replacement.begin(cluster.project, "restore", are_older=True)
@@ -172,6 +173,19 @@ class ClusterRestore:
         since = takewhile(lambda line: self._replacing_since is not None and line.at >= self._replacing_since, lines)
         folders = (line.message.partition("those of before are in ")[2] for line in since if line.is_decision)
         return next(((self._plan.node, folder) for folder in folders if folder), None)
+
+
+class _Outage(outage.Outage):
+    def __init__(self, cluster: Cluster, progress: Progress, highest_timeline: int) -> None:
+        super().__init__(cluster, progress, outage.stopped_routes(cluster))
+        self._highest_timeline = highest_timeline
+
+    def result(self) -> str:
+        cluster = self.cluster
+        if cluster.project.spec.hosts or not (primary := cluster.engine.observe().primary):
+            return f"{super().result()}; check whether it has the restored data"  # any start there may begin a timeline
+        is_restored = primary.server.timeline > self._highest_timeline
+        return f"{super().result()}, with {'the restored data' if is_restored else 'the data that it had'}"
 
 
 def restorable(cluster: Cluster) -> Restorable:

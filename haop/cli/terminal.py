@@ -107,10 +107,16 @@ def report_error(error: HaopError | OSError) -> int | None:
         message, hint, code = f"{error.strerror}{where}", _DISK_HINTS[error.errno], 1
     else:
         return None
+    hint = "\n".join(filter(None, (hint, *_notes(error)))) or None
     # Without rich: an error must be printed when nothing else works.
     sys.stderr.write(f"error: {_indent(message)}\n" + (f"hint:  {_indent(hint)}\n" if hint else ""))
     json_output.print_error(message, hint, code)
     return code
+
+
+def _notes(error: BaseException | None) -> list[str]:
+    """Those of the error, or else of its cause: what has become of a database that the command had stopped."""
+    return (getattr(error, "__notes__", None) or _notes(error.__cause__)) if error else []
 
 
 def _interrupt(number: int, _frame: Any) -> None:

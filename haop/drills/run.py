@@ -25,7 +25,7 @@ from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.model.config.drills import Objectives
 from haop.model.finding import Finding, Severity
-from haop.operations import status
+from haop.operations import outage, status
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
 from haop.system import state_file
@@ -73,7 +73,8 @@ class DrillRun:
         self.began_at = SYSTEM_CLOCK.now()  # excludes the time at the confirmation prompt
         with self.progress.step("check that the cluster is healthy"):
             self.require_steady_state()
-        with audited(self.cluster.project, f"drill {self.drill.command}", node=self.ledger.target) as outcome:
+        watch = outage.watched(self.cluster, self.progress)
+        with watch, audited(self.cluster.project, f"drill {self.drill.command}", node=self.ledger.target) as outcome:
             with self.intent_record() as record:
                 with self.ledger_table(), self.clients():
                     self.warm_up()

@@ -5,7 +5,7 @@ and it is fenced when it is heard of again. Nothing takes writes before the high
 """
 
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any
@@ -20,7 +20,7 @@ from haop.model.config.sidecar import LINK
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import Reachable
-from haop.operations import render, status, up
+from haop.operations import outage, render, status, up
 from haop.project import Project, applied, intent, load, losses, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Contact, Relation, Stage
@@ -100,6 +100,39 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
     Raises:
         HaopError: a step failed; its hint leads on.
     """
+    stops_source = chosen.way in {Way.PLANNED, Way.FENCING}
+    with _Outage(cluster, chosen, progress).ended_on_error() if stops_source else nullcontext():
+        return _run(cluster, chosen, progress)
+
+
+class _Outage(outage.Outage):
+    """From here the hand-over can only be completed: the source takes the writes back by a command of its own."""
+
+    def __init__(self, cluster: Cluster, chosen: Plan, progress: Progress) -> None:
+        super().__init__(cluster, progress)
+        self._chosen = chosen
+
+    def cause(self) -> str | None:
+        if not self._follows():
+            return super().cause()
+        answer = _ask(self.project, {"ask": "check", "must_follow": False}, _CHECK_SECONDS)
+        return f"{self._chosen.peer} has stopped" if answer.get("has_yielded") else None
+
+    def start(self) -> None:
+        _run(self.cluster, self._chosen if self._follows() else replace(self._chosen, way=Way.RESUME), self.progress)
+
+    def result(self) -> str:
+        return f"{super().result()}, on {self._chosen.peer if self._follows() else 'this machine'}"
+
+    def remedy(self) -> str:
+        back = f"; or take the writes back on {self._chosen.peer}: haop promote" if self._follows() else ""
+        return "remove the cause, then: haop promote" + back
+
+    def _follows(self) -> bool:
+        return relation.stage_of(self.project.records) is Stage.FOLLOWER
+
+
+def _run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
     project = cluster.project
     if relation.stage_of(project.records) is not Stage.SOURCE:
         with audited(project, COMMAND) as outcome:

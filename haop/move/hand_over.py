@@ -5,7 +5,7 @@ whose last WAL record the new one must have, until the new one is promoted. The 
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 
 from haop.adoption import hand_over as service
@@ -19,7 +19,7 @@ from haop.model.config.spec import slot_of
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
 from haop.move import services
-from haop.operations import render, status, up
+from haop.operations import outage, render, status, up
 from haop.postgres import examine
 from haop.postgres.connection import connected
 from haop.project import CONFIG, guard_hold, intent, moved, replacement
@@ -43,6 +43,42 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
         NoPrimary: the old cluster has no primary.
         HaopError: a step failed; the hint says what to do.
     """
+    with ExitStack() as stopped:
+        return _move(
+            old, new, progress, confirm, lambda: stopped.enter_context(_Outage(old, new, progress).ended_on_error())
+        )
+
+
+class _Outage(outage.Outage):
+    """Until the departure is recorded nothing is promoted, and the old cluster starts again; then only the new one."""
+
+    def __init__(self, old: Cluster, new: Cluster, progress: Progress) -> None:
+        super().__init__(old, progress, outage.stopped_routes(old))
+        self._old, self._new = old, new
+
+    def cause(self) -> str | None:
+        if moved.departure(self.project):
+            return next(iter(outage.causes(self._new)), None)
+        return super().cause() or ("its address may lead to the copy" if intent.read(self.project) else None)
+
+    def start(self) -> None:
+        if moved.departure(self.project):
+            move(self._old, self._new, self.progress, lambda: None)
+        else:
+            super().start()
+
+    def result(self) -> str:
+        return f"{super().result()}, in {(self._new if moved.departure(self.project) else self._old).project.root}"
+
+    def remedy(self) -> str:
+        old, new = self.project.root, self._new.project.root
+        onward = f"{old} move {new}" if self._new.project.spec.hosts else f"{new} move --back"
+        return f"remove the cause, then: haop -C {onward if moved.departure(self.project) else f'{old} up'}"
+
+
+def _move(
+    old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None], before_stop: Callable[[], None]
+) -> status.Assessment:
     # Without its own event, the new cluster's notifier would report the promotion as a failover.
     with audited(old.project, "move") as outcome, audited(new.project, "move") as arrival:
         outcome.detail, arrival.detail = f"to {new.project.root}", f"from {old.project.root}"
@@ -52,7 +88,7 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
                 f"this cluster has moved to {departure.to}", hint=f"move that one: haop -C {departure.to} move ..."
             )
         if departure is None:
-            departure = _hand_over(old, new, progress, confirm)
+            departure = _hand_over(old, new, progress, confirm, before_stop)
         if not new.engine.observe().primary:
             if old.engine.observe().primary:
                 moved.set_departure(old.project, None)  # it was started again; clients may have written since
@@ -134,7 +170,9 @@ def _engine(cluster: Cluster) -> Replaceable:
     return cluster.engine
 
 
-def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None]) -> moved.Departure:
+def _hand_over(
+    old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None], before_stop: Callable[[], None]
+) -> moved.Departure:
     """Clone the old cluster into the new one, then stop the old one permanently."""
     old_engine, new_engine, runtime = _engine(old), _engine(new), new.runtime
     if intent.read(old.project):
@@ -159,6 +197,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
                 raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
             with progress.step("checkpoint; the new cluster catches up"):
                 new_engine.await_final_record(work.prepare_hand_over(old.runtime, primary, old.accounts.admin))
+            before_stop()
             stop_features(old)
             guard_hold.pause(old.project, None, guard_hold.REPLACING)
         intent.begin(old.project, "move", primary)
@@ -168,7 +207,7 @@ def _hand_over(old: Cluster, new: Cluster, progress: Progress, confirm: Callable
             last = old_engine.retire(progress)
             new_engine.await_final_record(last)
         except HaopError as error:
-            hint = f"nothing was promoted; start the old cluster again: haop -C {old.project.root} up"
+            hint = "nothing was promoted; remove the cause, then repeat the command"
             raise HaopError(f"the move failed: {error.message}", hint=hint) from error
         departure = moved.Departure(str(new.project.root), primary, str(last))
         moved.set_departure(old.project, departure)

@@ -9,7 +9,7 @@ from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
 from haop.model.settings import ARCHIVE
-from haop.operations import render, sizing, status
+from haop.operations import outage, render, sizing, status
 from haop.project import applied, claims
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -54,13 +54,21 @@ def restart_node(cluster: Cluster, name: str, progress: Progress) -> None:
         HaopError: it did not start again.
     """
     nodes = frozenset({cluster.require_node(name)})
-    with audited(cluster.project, "restart", node=name), planned_stop(cluster, cancellable=False) as note:
+    with (
+        outage.watched(cluster, progress),
+        audited(cluster.project, "restart", node=name),
+        planned_stop(cluster, cancellable=False) as note,
+    ):
         cluster.engine.restart(progress, nodes, note=note)
 
 
 def restart_all(cluster: Cluster, progress: Progress) -> None:
     """Restart all nodes in place."""
-    with audited(cluster.project, "restart") as outcome, planned_stop(cluster, cancellable=False) as note:
+    with (
+        outage.watched(cluster, progress),
+        audited(cluster.project, "restart") as outcome,
+        planned_stop(cluster, cancellable=False) as note,
+    ):
         cluster.engine.restart(progress, note=note)
         outcome.detail = ", ".join(node.name for node in cluster.project.spec.nodes)
 
@@ -86,7 +94,7 @@ def rolling(
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
     if only is None or any(node.name in only for node in cluster.engine.observe().primaries):
         prepare_switchover(cluster, None, progress)
-    with audited(cluster.project, "restart --rolling") as outcome:
+    with outage.watched(cluster, progress), audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)
         with _refusal_only_at_first(cluster), planned_stop(cluster) as note:
             cluster.engine.restart(progress, only, rolling=True, outdated=outdated, note=note)

@@ -3,9 +3,9 @@
 from haop.cluster import Cluster
 from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.engines.base import EventCallback, Switch
-from haop.errors import HaopError, NoPrimary
+from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.finding import Finding
-from haop.operations import status
+from haop.operations import outage, status
 from haop.system.progress import Progress
 
 
@@ -52,5 +52,6 @@ def execute(
         HaopError: the standby was not promoted; the message and the hint say which node is primary now.
     """
     prepare_switchover(cluster, chosen.new, progress, force=force)
-    with planned_stop(cluster, note, force=force) as wrapped_note:
+    watch = outage.Outage(cluster, progress, outage.stopped_routes(cluster)).ended_on_error(Refused)
+    with watch, planned_stop(cluster, note, force=force) as wrapped_note:
         return cluster.engine.switchover(chosen.new).run(progress, wrapped_note)

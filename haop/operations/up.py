@@ -14,7 +14,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
-from haop.operations import declared, ending, placement, render, sizing, status, switchover
+from haop.operations import declared, ending, outage, placement, render, sizing, status, switchover
 from haop.operations import restart as restarts
 from haop.project import applied, claims, guard_hold, intent, load, replacement
 from haop.project.audit import audited
@@ -62,15 +62,17 @@ def up(
     declarations = declarations and not (replaced and replacement.Task.DECLARATIONS in replaced.tasks)
     if declarations:
         declared.check(cluster)
-    cluster = follow_changes(cluster, progress)
+    consent = outage.asking()(consent)
     attempt = partial(
         _up, progress=progress, consent=consent, prune=prune, accept_loss=accept_loss, declarations=declarations
     )
-    try:
-        with placement.kept_on_error(cluster.project):
-            return attempt(placement.for_up(cluster, progress))
-    except NotPlaced as error:
-        return attempt(placement.adopt(Cluster.of(load(cluster.project.root)), error.instead))
+    with outage.watched(cluster, progress):
+        cluster = follow_changes(cluster, progress)
+        try:
+            with placement.kept_on_error(cluster.project):
+                return attempt(placement.for_up(cluster, progress))
+        except NotPlaced as error:
+            return attempt(placement.adopt(Cluster.of(load(cluster.project.root)), error.instead))
 
 
 def follow_changes(cluster: Cluster, progress: Progress) -> Cluster:

@@ -27,6 +27,7 @@ class Pooler(Sidecar):
 
     name: ClassVar[str] = "pooler"
     logs_as_node: ClassVar[bool] = True
+    leads_to: ClassVar[str] = "primary"
     fits_version: ClassVar[bool] = True
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
     per_host: ClassVar[bool] = True

@@ -17,7 +17,7 @@ from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
-from haop.operations import render, status, up
+from haop.operations import outage, render, status, up
 from haop.postgres import replication
 from haop.project import Project, guard_hold, replacement
 from haop.project.audit import audited
@@ -62,18 +62,21 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
         identifier=conversion.source.identifier,
         update_extensions=update_extensions,
     )
-    with audited(old.project, "upgrade", node=conversion.node) as outcome:
+    watch = _Outage(old, progress).ended_on_error()
+    with ExitStack() as stopped, audited(old.project, "upgrade", node=conversion.node) as outcome:
         outcome.detail = f"from PostgreSQL {begun.before.postgres} to {begun.after.postgres}"
         try:
             stopped_at = _switch(conversion, begun, progress)
         except BaseException as error:
             if record.read(old.project):
+                stopped.enter_context(watch)
                 go_back(old.project, begun, progress)
             conversion.discard()
             if not isinstance(error, HaopError):
                 raise
             hint = f"the cluster has PostgreSQL {begun.before.postgres}, and all writes; correct that, then repeat it"
             raise HaopError(f"the upgrade failed: {error.message}", hint=hint) from error
+        stopped.enter_context(watch)
         begun = replace(begun, started_at=SYSTEM_CLOCK.now().isoformat(timespec="seconds"))
         begun = record.write(old.project, begun, Phase.STARTING)
         _start_primary(new, begun, progress)
@@ -85,13 +88,37 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
 def resume(project: Project, begun: Record, progress: Progress) -> Result:
     """Complete an upgrade that was interrupted after the conversion."""
     new = configuration.cluster_with(project, begun.after)
-    with audited(project, "upgrade", node=begun.primary) as outcome:
+    with _Outage(new, progress).ended_on_error(), audited(project, "upgrade", node=begun.primary) as outcome:
         outcome.detail = f"completed {begun.summary}"
         if begun.phase is Phase.STARTING:
             _exclude_others(new, progress)
             _configure(new, begun.after, begun.primary, progress)
             _start_primary(new, begun, progress)
         return _complete(new, begun, progress)
+
+
+class _Outage(outage.Outage):
+    """Once the new version may have writes, only the operator can decide on a return to the old data."""
+
+    def __init__(self, cluster: Cluster, progress: Progress, lost: str | None = None) -> None:
+        super().__init__(cluster, progress, outage.stopped_routes(cluster))
+        self._lost = lost
+
+    def start(self) -> None:
+        project = self.cluster.project
+        if not ((begun := record.read(project)) and begun.is_switching):
+            super().start()
+        elif begun.phase is Phase.STARTING:
+            resume(project, begun, self.progress)
+        else:
+            go_back(project, begun, self.progress, self._lost)
+
+    def result(self) -> str:
+        return f"{super().result()}, with PostgreSQL {self.cluster.project.spec.postgres}"
+
+    def remedy(self) -> str:
+        begun = record.read(self.project)
+        return begun.remedy if begun and begun.is_switching else super().remedy()
 
 
 def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
@@ -246,7 +273,10 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         up.require_startable(old, with_backups=False)
         _require_old_data(old, begun)
         prepare_replacement(new)
-    with audited(project, "upgrade --back", node=begun.primary) as outcome:
+    with (
+        _Outage(old, progress, lost).ended_on_error(),
+        audited(project, "upgrade --back", node=begun.primary) as outcome,
+    ):
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
         begun = record.write(project, begun, Phase.RETURNING)
         stop_features(old)

@@ -205,9 +205,11 @@ def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: 
         killed = whole.replace('mv "$path" "$moving/"', 'mv "$path" "$moving/"; [ "$path" != ./global ] || exit 137')
         assert killed != whole
         monkeypatch.setattr(foreign, "_MOVE", killed)
+        monkeypatch.setattr(foreign, "_MOVE_BACK", "exit 137")
         done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
         assert done.code == 1
         assert "run it again to resume: haop adopt" in done.err
+        assert f"the database is down ({name} is stopped)" in done.err.splitlines()[-1]
         # Neither the old container nor the cluster starts on half a data directory.
         docker("start", name)
         wait_until(lambda: not state(name)["State"]["Running"], deadline=60, waiting_for=f"{name} to exit")

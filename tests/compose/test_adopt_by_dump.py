@@ -18,6 +18,7 @@ from tests.compose.application import Stack
 from tests.compose.stacks import docker, loaded, try_docker
 from tests.compose.test_adopt import PASSWORD, await_server, cluster_removed_afterwards, psql, state
 from tests.conftest import require_image
+from tests.failure_points import interrupt
 
 pytestmark = pytest.mark.matrix_only
 
@@ -168,11 +169,9 @@ def test_failure_and_kill_end_in_the_old_database(haop, folder, old, monkeypatch
     assert not docker("ps", "--all", "--quiet", "--filter", f"name={name}-ha")
 
 
-def test_dump_is_not_used_if_the_old_server_ran_since(haop, folder, old, monkeypatch):
+def test_dump_is_not_used_if_the_old_server_ran_since(haop, folder, old):
     name, port = old
-    with monkeypatch.context() as patch:
-        patch.setattr(adopt, "_switch", interrupted)
-        assert (failed := haop(*command(name, folder), "--yes")).code == 1, failed
+    interrupt(("-C", folder, *command(name, folder), "--yes"), "after haop.adoption.adopt._restore")
     docker("start", name)
     await_server(name)
     psql(name, "INSERT INTO orders (note) VALUES ('late')")

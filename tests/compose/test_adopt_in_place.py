@@ -7,7 +7,6 @@ import subprocess
 import psycopg
 
 from haop.adoption import application
-from haop.errors import HaopError
 from haop.system.programs import run
 from tests import support
 from tests.compose.application import Stack
@@ -106,12 +105,12 @@ def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monk
 
         def interrupted(*_):
             docker("rm", f"{stack.name}-db-1")
-            raise HaopError("interrupted")
+            raise KeyboardInterrupt
 
         with monkeypatch.context() as patch:
             patch.setattr(application, "start", interrupted)
             failed = stack.adopt(haop, "--passfile", str(folder / "passwords"))
-        assert (failed.code, "resume: haop adopt db" in failed.err) == (1, True), failed
+        assert (failed.code, "run the same command again" in failed.err) == (130, True), failed
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
 
         assert theirs.read_bytes().startswith(before)

@@ -13,6 +13,7 @@ from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, haop_subprocess, try_docker
 from tests.copies import assert_refused, copy_of
+from tests.failure_points import fail
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.releases.versions import released
 
@@ -155,7 +156,9 @@ def test_hot_copy_that_is_put_back_is_not_overruled(haop, folder):
         await_put_back(haop)
         assert ((done := haop("failover", "--yes")).code, "--use-files" in done.err) == (2, True), done
         assert not stack.cluster.engine.observe().primary
-        succeed(haop, "adopt", "--use-files", "--yes")
+        use = ("-C", folder, "adopt", "--use-files", "--yes")
+        assert fail(use, "before recover the files").startswith("the database is down")
+        assert fail(use, "after stop the other nodes") == "the database runs again"
         assert stack.sql(ROWS) == "1000"
         fail_over(stack)
         assert stack.await_sql(ROWS) == "1000"

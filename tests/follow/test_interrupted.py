@@ -10,7 +10,7 @@ from haop.model.lsn import Lsn
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.failure_points import interrupt
+from tests.failure_points import fail, interrupt
 from tests.follow.pair import pair_in
 
 pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
@@ -89,6 +89,29 @@ def test_hand_over_goes_on_after_a_kill(pair, point):
     assert (source.takes_writes, follower.notes()) == (False, expected)
     follower.write(f"after the kill {point}")
     source.await_notes(follower.notes())
+    for machine in (source, follower):
+        machine.await_finding(None)
+
+
+@pytest.mark.parametrize("point", HAND_OVER)
+def test_one_machine_takes_writes_after_an_error(pair, point):
+    source, follower = by_role(pair)
+    source.write(f"before the error {point}")
+    expected, has_stopped = source.notes(), point != HAND_OVER[0]
+    fail(("-C", follower.folder, "promote", "--yes"), point)
+    assert (source.takes_writes, follower.takes_writes) == (not has_stopped, has_stopped)
+    follow_hint(follower)
+    assert follower.notes() == expected
+    for machine in (source, follower):
+        machine.await_finding(None)
+
+
+def test_lasting_error_of_a_hand_over_says_that_the_database_is_down(pair):
+    source, follower = by_role(pair)
+    last = fail(("-C", follower.folder, "promote", "--yes"), "after stop and fence", lasting=True)
+    assert re.fullmatch(r"the database is down .*: haop promote; or take the writes back on .*: haop promote", last)
+    assert (source.takes_writes, follower.takes_writes) == (False, False)
+    follower.haop("promote", "--yes")
     for machine in (source, follower):
         machine.await_finding(None)
 

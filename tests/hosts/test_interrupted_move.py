@@ -6,7 +6,7 @@ import pytest
 
 from tests import support
 from tests.conftest import SEED, require_compose
-from tests.failure_points import START, VERIFIED, Timer, interrupt, when_unlocked
+from tests.failure_points import START, VERIFIED, Timer, fail, interrupt, when_unlocked
 from tests.hints import follow_hints
 from tests.hosts.support import Writer, move_target
 
@@ -55,6 +55,22 @@ def test_accept_loss_after_a_killed_move_back_keeps_what_was_copied_back(haop, f
         support.crash(old)
         assert (done := haop(*move, "--back", "--accept-loss")).code == 0, done
         assert support.sql(old, support.primary_of(old), "TABLE later") == [(1,)]
+
+
+def test_one_cluster_takes_writes_after_an_error(folder):
+    require_compose()
+    old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
+    with support.running(old), move_target(old, folder / "new") as new:
+        support.sql(old, "db1", "CREATE TABLE notes (point text)")
+        there, back = new.project.root, "--back"
+        cases = ((there, _STOPPED, old), (there, "before Patroni promotes", new))
+        cases += ((back, _STOPPED, new), (back, "before promote ", old))
+        for count, (target, point, serving) in enumerate(cases):
+            last = fail(("-C", old.project.root, "move", "--yes", target), point)
+            assert last == f"the database runs again, in {serving.project.root}"
+            assert [each for each in (old, new) if each.engine.observe().primaries] == [serving]
+            write = f"INSERT INTO notes VALUES ('{point}') RETURNING (SELECT count(*) FROM notes)"
+            assert support.sql(serving, support.primary_of(serving), write) == [(count,)]
 
 
 def kill_and_complete(haop, folder, at, back, sooner=None):

@@ -6,6 +6,7 @@ import signal
 import pytest
 
 from haop.upgrade import record
+from tests.failure_points import fail
 from tests.hints import follow_hints
 from tests.upgrade.support import assert_contents, fill, haop, old_cluster, to, upgrade, writing
 
@@ -79,6 +80,21 @@ def test_other_commands_name_the_way_out_and_a_killed_return_is_completed(shop, 
         ledger.await_write()
     ledger.assert_whole(shop)
     assert_contents(shop, OLD[runtime])
+
+
+@pytest.mark.parametrize("point", ["after put the data", "before start db1"])
+@pytest.mark.sampled(cases="start")
+def test_error_while_no_node_runs_starts_the_chosen_version(shop, runtime, point):
+    command = ("-C", shop.project.root, "upgrade", "--yes")
+    assert fail((*command, *to(runtime, 17)), "before start db1") == "the database runs again, with PostgreSQL 17"
+    assert_contents(shop, 17)
+    assert fail((*command, "--back"), point) == f"the database runs again, with PostgreSQL {OLD[runtime]}"
+    assert_contents(shop, OLD[runtime])
+
+
+def test_lasting_error_names_both_ways_out(shop, runtime):
+    last = fail(("-C", shop.project.root, "upgrade", "--yes", *to(runtime, 17)), "before start db1", lasting=True)
+    assert re.fullmatch(r"the database is down .*: haop upgrade --to 17; .*: haop upgrade --back", last)
 
 
 @pytest.mark.parametrize("step", SURVIVED)

@@ -49,6 +49,7 @@ class Sidecar:
     has_standbys: ClassVar[bool] = False  # multi-host: other hosts have instances, too, named after the host
     may_have_own_host: ClassVar[bool] = False  # multi-host: it may run on another host than the other sidecars
     serves_clients: ClassVar[bool] = True  # whether its restart interrupts the cluster's clients
+    leads_to: ClassVar[str] = ""  # "primary" or "standby", if clients connect to a node through it
     fits_version: ClassVar[bool] = False  # its script or its programs are those of the nodes' version
     scrapes: ClassVar[bool] = False  # whether it reads the metrics of the guard
     is_guard: ClassVar[bool] = False  # the guard's feature starts, replaces and reports it

@@ -1,0 +1,95 @@
+"""After an error of `haop adopt`: the old container starts again, unless the cluster may have taken writes."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+
+from haop.adoption import override, proof, service
+from haop.adoption.container import OldContainerClient
+from haop.adoption.record import Record
+from haop.cluster import Cluster
+from haop.errors import HaopError, Refused
+from haop.model.config.spec import node_image
+from haop.operations.outage import Outage
+from haop.system.programs import defer_signals
+from haop.system.progress import Progress
+
+
+class AdoptionOutage(Outage):
+    """Either way, the same command resumes the adoption."""
+
+    def __init__(self, cluster: Cluster, docker: OldContainerClient, progress: Progress) -> None:
+        super().__init__(cluster, progress)
+        self._docker = docker
+        self._is_switched = False
+
+    def switch(self) -> None:
+        """Call before db1 starts."""
+        self._is_switched = True
+
+    @contextmanager
+    def ended_on_error(self, *unless: type[Exception]) -> Iterator[None]:
+        """Also mends what still runs: an endpoint that holds clients, or an old container without restart policy."""
+        with super().ended_on_error(*unless):
+            try:
+                yield
+            except unless:
+                raise
+            except Exception:
+                with suppress(HaopError, OSError):
+                    if self._is_switched:
+                        proof.admit_clients(self.cluster)
+                    elif not self.cause():
+                        self._give_back(self._state)
+                raise
+
+    def cause(self) -> str | None:
+        if self._is_switched:
+            return super().cause()
+        old = self._docker.find(self._state.container)
+        return None if old.running and not old.managed_by_haop else f"{old.name} is stopped"
+
+    def start(self) -> None:
+        if not self._is_switched:
+            with defer_signals(), self.progress.step(f"start {self._state.container} again, with all its data"):
+                self._start_old(self._state)
+            return
+        service.start(cluster := self.cluster, self.progress)
+        with suppress(HaopError):  # it admits them by itself after a minute
+            proof.admit_clients(cluster)
+        super().start()
+
+    def result(self) -> str:
+        return f"{super().result()}, in {'the cluster' if self._is_switched else self._state.container}"
+
+    def remedy(self) -> str:
+        return f"remove the cause, then: {self._state.command(self.project.root)}"
+
+    @property
+    def _state(self) -> Record:
+        state = Record.read(self.project.root)
+        assert state
+        return state
+
+    def _start_old(self, state: Record) -> None:
+        self._docker.require_no_server(state.taken)
+        cluster, spec = self.cluster, self.project.spec
+        if any(cluster.engine.role_on_disk(node.name) for node in spec.nodes[1:]):  # `haop up` after an interruption
+            raise HaopError("the cluster has a standby, which could become a second primary")
+        with ExitStack() as on_error:
+            try:
+                if state.prepared and not state.dump:
+                    self._docker.move_back(node_image(spec), state.taken, ())
+            except Refused:
+                raise
+            except HaopError:  # the same cause may have prevented the move; no server starts on a part of the files
+                on_error.callback(self._docker.stop, state.id)
+            self._give_back(state)
+            self._docker.await_server(state.container)
+            on_error.pop_all()
+
+    def _give_back(self, state: Record) -> None:
+        if state.moved:  # a dump is out of date from now on
+            state.save(self.project.root, moved=False)
+        self._docker.start(self._docker.find(state.container).id, state.restart)
+        if state.override:
+            override.remove(state.override)

@@ -1,0 +1,127 @@
+"""A command that has stopped the database and then fails starts it again, or says that it is down.
+
+Whether it is down is observed after the error. The start does what an operator would be told to do after a kill at that
+point, once and with the same checks, so it cannot make a second primary. The result becomes a note of the error, which
+is the command's last line.
+"""
+
+from collections.abc import Collection, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+
+from haop.cluster import Cluster
+from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.health import commits_wait
+from haop.model.service import State
+from haop.project import guard_hold, load, unfinished
+from haop.system.progress import Progress
+
+NO_PRIMARY = "no primary"
+_WATCHING: ContextVar["Outage | None"] = ContextVar("watching", default=None)  # the outermost one
+
+
+class Outage:
+    """One that `haop up` ends. A command with another way out has a subclass."""
+
+    def __init__(self, cluster: Cluster, progress: Progress, earlier: Collection[str] = ()) -> None:
+        """`earlier` are the `causes` that are not this command's doing."""
+        self.project, self.progress, self.earlier = cluster.project, progress, earlier
+
+    @property
+    def cluster(self) -> Cluster:
+        """Loaded again: the command may have changed `haop.toml`, and replaced containers."""
+        return Cluster.of(load(self.project.root))
+
+    def cause(self) -> str | None:
+        """Why clients have no database now; None if they have one."""
+        return next((each for each in causes(self.cluster) if each not in self.earlier), None)
+
+    def start(self) -> None:
+        """Start the database. Raises `HaopError` if that fails, or is not safe."""
+        from haop.operations.up import up  # noqa: PLC0415 - it imports this module
+
+        cluster = self.cluster
+        if not all(work.allows("up", changing=True) for work in unfinished.find(cluster.project)):
+            raise HaopError("the command's work is unfinished")
+        up(cluster, self.progress, declarations=False)
+
+    def result(self) -> str:
+        """The last line after a start."""
+        return "the database runs again"
+
+    def remedy(self) -> str:
+        """What to type while the database is down."""
+        return "remove the cause, then: haop up"
+
+    @contextmanager
+    def ended_on_error(self, *unless: type[Exception]) -> Iterator[None]:
+        """Open it before the stop. Of nested ones only the outermost acts; Ctrl-C starts nothing."""
+        is_outermost = not _WATCHING.get()
+        if is_outermost:
+            _WATCHING.set(self)
+        try:
+            yield
+        except Exception as error:
+            if _WATCHING.get() is self and not isinstance(error, unless) and (note := self._end()):
+                error.add_note(note)
+                if isinstance(error, Refused):  # its exit code would say that nothing was changed
+                    error.exit_code = HaopError.exit_code
+            raise
+        finally:
+            if is_outermost:
+                _WATCHING.set(None)
+
+    def _end(self) -> str | None:
+        try:
+            if not self.cause():
+                return None
+            failure = self._try_start()
+            lines = [f"while starting the database again: {failure}"] if failure else []
+            remedy = failure.hint if isinstance(failure, NoPrimary) and failure.hint else self.remedy()
+            last = f"the database is down ({cause}); {remedy}" if (cause := self.cause()) else self.result()
+        except (HaopError, OSError) as error:
+            return f"its state is unknown: {error}\nthe database may be down; {self.remedy()}"
+        return "\n".join([*lines, last])
+
+    def _try_start(self) -> HaopError | OSError | None:
+        try:
+            with guard_hold.hold_until_primary(self.cluster.project):
+                self.start()
+        except (HaopError, OSError) as error:
+            return error
+        return None
+
+
+def watched(cluster: Cluster, progress: Progress) -> AbstractContextManager[None]:
+    """`Outage.ended_on_error` for a cluster that has a primary now. One that is down already is not started."""
+    try:
+        if _WATCHING.get() or NO_PRIMARY in (earlier := causes(cluster)):
+            return nullcontext()
+    except HaopError:  # the command reports that itself
+        return nullcontext()
+    return Outage(cluster, progress, earlier).ended_on_error()
+
+
+@contextmanager
+def asking() -> Iterator[None]:
+    """An error at a question starts nothing: another command may have stopped the cluster on purpose meanwhile."""
+    token = _WATCHING.set(None)
+    yield
+    _WATCHING.reset(token)
+
+
+def causes(cluster: Cluster) -> list[str]:
+    """Why clients have no database."""
+    observed = cluster.engine.observe()
+    if not observed.primaries:
+        return [NO_PRIMARY]
+    is_blocked = observed.primary and commits_wait(cluster.project.spec, observed.primary.server)
+    return [*(["commits are blocked"] if is_blocked else []), *stopped_routes(cluster)]
+
+
+def stopped_routes(cluster: Cluster) -> list[str]:
+    """Those `causes` that are an endpoint or a pooler."""
+    names = (name for name, each in cluster.project.spec.sidecars.items() if each.leads_to == "primary")
+    return [
+        f"{name} is stopped" for name in names if cluster.runtime.state(name).state in {State.STOPPED, State.ABSENT}
+    ]
