@@ -3,7 +3,8 @@
 In the Patroni image (compose/patroni/Dockerfile):
 
     start     the entry of a node: becomes Patroni
-    watcher   one on each host: deletes the leader key of a dead primary, and defragments etcd
+    watcher   one on each host: deletes the leader key of a dead primary, starts failed services, defragments etcd
+    docker_socket  notices that the mounted socket of Docker has a successor
     reporter  a thread of the watcher: reports the containers and disks of its host, for metrics and notifications
     slots     a thread of the watcher: makes logical slots follow the primary
     fast_failover  a thread of the watcher: ends the lease of a silent host; `votes` decides, `fence` cuts
@@ -19,7 +20,7 @@ In the Patroni image (compose/patroni/Dockerfile):
 
 The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
 programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `keeper`,
-`statistics`, and `slots`, which the guard runs, too.
+`statistics`, and `slots` and `docker_socket`, which the guard runs, too.
 
 Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:
 the paths of the launchers in /opt/haop, and the keys of watch.json and of `fault.Fault`.

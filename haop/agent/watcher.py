@@ -18,7 +18,7 @@ from typing import NotRequired, TypedDict
 import docker
 from docker.models.containers import Container
 
-from haop.agent import fast_failover, pause_timer, reporter, slots, statistics
+from haop.agent import docker_socket, fast_failover, pause_timer, reporter, slots, statistics
 from haop.agent.etcd import FILES, Document, Keys, Session
 from haop.agent.transport import RequestFailed, encoded
 
@@ -26,7 +26,7 @@ SERVICE = "com.docker.compose.service"
 LOG = logging.getLogger("haop")
 UNUSED_BYTES = 16 * 2**20  # a member is defragmented if this much of its file is unused, and more than half of it
 INTERVAL_SECONDS, DEFRAGMENT_SECONDS, LOOK_SECONDS, ANALYSE_AFTER_SECONDS = 600, 60, 5, 30
-START_SECONDS, DOCKER_ATTEMPTS = 20, 15
+START_SECONDS = 20
 
 
 class Settings(TypedDict):
@@ -239,7 +239,7 @@ def analyse_forever(settings: Settings) -> None:
 
 
 def main() -> None:
-    """Watch until SIGTERM."""
+    """Watch until SIGTERM, and resume after an error: Docker may restart, too."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # process 1 ignores SIGTERM unless it has a handler
     form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format=form, datefmt="%Y-%m-%d %H:%M:%S")
@@ -256,19 +256,10 @@ def main() -> None:
         Thread(target=keep_slots_forever, args=(settings,), daemon=True).start()
     if "report" in settings:
         Thread(target=report_forever, args=(settings,), daemon=True).start()
-    watch(settings)
-
-
-def watch(settings: Settings) -> None:
-    """Exits if Docker stays away. With live-restore it may return on a new socket, which only a restart mounts."""
-    failures = 0
-    while failures < DOCKER_ATTEMPTS:
-        failures += 1
+    while not docker_socket.is_replaced():
         try:
-            watcher = Watcher(settings)
-            failures = 0
-            watcher.run()
+            Watcher(settings).run()
         except (docker.errors.DockerException, OSError, ValueError) as error:
             LOG.warning("%s", error)
         time.sleep(1)
-    sys.exit(1)
+    LOG.warning("Docker has a new socket: the watcher restarts")

@@ -92,15 +92,14 @@ def prompt(question: str, default: str | None) -> str:
     """The text that the operator types. No lock is held meanwhile."""
     from haop.cluster import command_lock
 
-    with command_lock.released():
-        return str(typer.prompt(question, default=default, show_default=bool(default), err=True)).strip()
+    typed = command_lock.ask(lambda: typer.prompt(question, default=default, show_default=bool(default), err=True))
+    return str(typed).strip()
 
 
 def _yes(question: str, *, default: bool = False) -> bool:
     from haop.cluster import command_lock
 
-    with command_lock.released():
-        return typer.confirm(question, default=default, err=True)
+    return command_lock.ask(lambda: typer.confirm(question, default=default, err=True))
 
 
 def warn_of_variables(project: "Project") -> None:

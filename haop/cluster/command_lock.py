@@ -1,8 +1,9 @@
 """The locks of a command that changes a cluster. It gives them up while it asks: the answer may never come."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from typing import TypeVar
 
 from haop.engines.base import Engine
 from haop.errors import DeadlineExceeded, HaopError, Refused
@@ -10,6 +11,7 @@ from haop.model.server import Role
 from haop.project import CONFIG, ENV, Event, Project, guard_hold, locks, relation
 from haop.project.relation import Stage
 
+T = TypeVar("T")
 # The first words of the events that outdate no plan. What the guard does shows in the roles.
 _HARMLESS = {"acknowledge", "backup", "copy", "guard", "promotion", "restore-point"}
 
@@ -73,9 +75,8 @@ def held(project: Project, engine: Engine | None, command: str, *, replacing: bo
         _held.remove(own)
 
 
-@contextmanager
-def released() -> Iterator[None]:
-    """Around a question: do without all these locks, and take them again after the answer.
+def ask(question: Callable[[], T]) -> T:
+    """Do without all these locks until the question is answered. After a no, other roles do not matter.
 
     Raises:
         Refused: another command is running by then, or the question was about a state that has changed.
@@ -83,14 +84,16 @@ def released() -> Iterator[None]:
     before = [_basis(each) for each in _held]
     for each in reversed(_held):
         each.release()
-    yield
+    answer = question()
     for each, basis in zip(_held, before, strict=True):
         each.take()
-        if change := _change(basis, _basis(each)):
+        present = _basis(each)
+        if change := _change(basis, present if answer else replace(present, roles=basis.roles)):
             raise Refused(
                 f"{change} while this question was open, so its plan was not carried out",
                 hint="see the cluster: haop status; for a new plan, repeat the command",
             )
+    return answer
 
 
 def _basis(own: _Locks) -> _Basis:

@@ -12,7 +12,7 @@ from haop.engines.base import EventCallback, Promotion, Switch, ignore_event
 from haop.features import modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
-from haop.project import Project
+from haop.project import Project, guard_hold
 from haop.project.placement import Placement
 from haop.project.replacement import Replacement, Task
 from haop.system.progress import Progress
@@ -153,5 +153,6 @@ def prepare_replacement(cluster: Cluster) -> None:
 
 def stop_features(cluster: Cluster) -> bool:
     """All features' `stop`. Returns whether a process was running."""
-    stopped = [feature.stop(cluster) for feature in features()]
+    with guard_hold.hold(cluster.project):  # not during a failover
+        stopped = [feature.stop(cluster) for feature in features()]
     return any(stopped)

@@ -1,6 +1,7 @@
 """Orphans: nodes and services of the cluster that were removed from `haop.toml`, but still exist."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 
 from haop import features
@@ -39,6 +40,19 @@ def find(cluster: Cluster) -> Sequence[str]:
     return orphans
 
 
+@contextmanager
+def never_promoted(cluster: Cluster, names: Sequence[str]) -> Iterator[None]:
+    """Until the guard has the new `haop.toml`: its successor would not know such a primary, and promote another one.
+
+    Raises:
+        Refused: one of them was promoted just now.
+    """
+    with claims.claim(cluster.project, names):
+        if names and cluster.deployment.has_guard:
+            find(cluster)
+        yield
+
+
 def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
     """A line for each orphan, with the data that its removal deletes."""
     return tuple(f"remove {name}, which is not in haop.toml: {_deleted(cluster, name)}" for name in names)
@@ -47,9 +61,7 @@ def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
 def remove(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
     """Stop the orphans, delete their data, and drop their slots, which would retain WAL."""
     for name in names:
-        with progress.step(f"remove {name}"), claims.claim(cluster.project, [name]):
-            if cluster.guarded:
-                find(cluster)  # refuses if the guard has promoted one of them meanwhile
+        with progress.step(f"remove {name}"):
             cluster.runtime.stop(name)
             if is_node(cluster.project.spec, name):
                 _drop_slots(cluster, name)

@@ -20,7 +20,7 @@ def observe(
         return status
 
     def marked(node: NodeStatus) -> NodeStatus:
-        if not (isinstance(node, Unreachable) and node.name in working and _is_silent(node)):
+        if not (isinstance(node, Unreachable) and node.name in working and _is_silent(node)) or node.had_session:
             return node
         may_be_primary = node.service.state is State.UNKNOWN or role_on_disk(node.name) is Role.PRIMARY
         return replace(node, kind=NoAnswer.BLOCKED, has_primary_data=may_be_primary)

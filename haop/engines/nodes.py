@@ -162,6 +162,7 @@ def _node(
             reason=error.message,
             kind=error.kind,
             code=error.code,
+            had_session=error.had_session,
             has_primary_data=has_primary_data,
         )
     return Reachable(name=name, endpoint=endpoint, service=service, server=server)

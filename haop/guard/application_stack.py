@@ -6,7 +6,8 @@ The guard learns from Docker's events that the endpoint's service is asked to st
 
 import logging
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from itertools import repeat
 from pathlib import Path, PurePosixPath
@@ -18,7 +19,7 @@ from haop.model.config.sections import layout
 from haop.model.service import Request, State
 from haop.operations import down
 from haop.postgres import control, replication
-from haop.project import Project, claims, guard_hold, locks
+from haop.project import Project, guard_hold, locks
 from haop.project.audit import audited
 from haop.system import state_file
 from haop.system.waiting import meanwhile, wait_until
@@ -63,8 +64,6 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
     for request, at in guest_requests(cluster.project.spec.name, until):
         if request is Request.START:
             _start(cluster)
-        elif _ENDPOINT in claims.claimed(cluster.project):
-            continue  # a command replaces the container
         elif cluster.project.spec.stops_with_stack and not until.wait(_ENGINE_SECONDS):
             _tell(cluster, "stopping")
             try:
@@ -76,6 +75,16 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
                 continue
             _LOG.info("the application's stack stops: %s", result)
             _tell(cluster, "stopped", result)
+
+
+@contextmanager
+def _after_commands(project: Project) -> Iterator[None]:
+    """A running command could start nodes on a volume that is said to be at rest, and has its own order of starts."""
+    wait_until(
+        lambda: not locks.command(project), deadline=_ACTION_SECONDS, pause=0.2, waiting_for="a command of haop to end"
+    )
+    with guard_hold.acting(project, _ACTION_SECONDS):
+        yield
 
 
 def _runs_since(cluster: Cluster, at: datetime) -> bool:
@@ -91,7 +100,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
         The result, as a sentence; None if the endpoint has been started again since it was asked to stop.
     """
     project, spec = cluster.project, cluster.project.spec
-    with audited(project, "guard stop with stack") as outcome, guard_hold.acting(project, _ACTION_SECONDS):
+    with audited(project, "guard stop with stack") as outcome, _after_commands(project):
         if _runs_since(cluster, at):
             outcome.detail = "the endpoint runs again; the nodes were not stopped"
             return None
@@ -143,13 +152,7 @@ def _start(cluster: Cluster) -> None:
     if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == guard_hold.REPLACING):
         return
     try:
-        wait_until(  # it has an order of its own
-            lambda: not locks.command(project),
-            deadline=_ACTION_SECONDS,
-            pause=0.2,
-            waiting_for="a command of haop to end",
-        )
-        with guard_hold.acting(project, _ACTION_SECONDS), audited(project, "guard start with stack"):
+        with _after_commands(project), audited(project, "guard start with stack"):
             adopted_volume.require_own_files(cluster)
             services = [each for each in cluster.services().values() if not (each.supervises or each.is_guest)]
             for service in sorted(services, key=lambda each: not _is_primary(cluster, each.name)):

@@ -184,7 +184,9 @@ def candidates(view: View, primary: Node | None, now: float) -> tuple[list[Node]
     if primary is None:
         return answering, []
     since = primary.answered - _STREAMED_SECONDS
-    return answering, [node for node in answering if node.source == primary.name and node.streamed >= since]
+    streamed = [node for node in answering if node.source == primary.name and node.streamed >= since]
+    # While the primary's port is blocked, only a standby can say that it receives.
+    return answering, [node for node in streamed if node.received >= primary.blocked - _STREAMED_SECONDS]
 
 
 def _with_primary(view: View, primary: Node, now: float) -> Decision | None:

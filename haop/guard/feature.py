@@ -51,7 +51,7 @@ class GuardFeature(Feature):
         guard = process.running_guard(project)
         is_working = guard is not None and process.works(project, guard)
         if cluster.guarded != is_working or not process.is_current(project, guard):
-            with progress.step("start the guard" if cluster.guarded else "stop the guard"):
+            with progress.step("start the guard" if cluster.guarded else "stop the guard"), guard_hold.hold(project):
                 _start_or_stop(cluster)
             if guard and not project.spec.follows:  # it may have set synchronous standbys by the former haop.toml
                 cluster.engine.await_streaming(frozenset(), _SYNC_SECONDS)

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from haop.agent import docker_socket
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import Feature, features
 from haop.endpoint.feature import EndpointSupervisor
@@ -59,13 +60,14 @@ _UNDECIDED_SECONDS = 0.05
 _ACTION_SECONDS = 3600.0  # salvage may replay gigabytes
 _CONFIGURATION_SECONDS = 10.0
 _PASSWORD_SECONDS = 2.0
+_TIMEOUTS = {NoAnswer.SILENT, NoAnswer.HUNG}
 
 
 class Guard:
     """Keeps a cluster with one primary, and its standbys streaming from it.
 
     It exits only on a signal, if another guard has taken over, or if its configuration is gone; as a service also when
-    another one is applied, with which Docker starts it again. It survives errors.
+    another one is applied or Docker has a new socket, with which Docker starts it again. It survives errors.
     """
 
     def __init__(self, cluster: Cluster, lock: GuardLock, lateness: Callable[[], float] = lambda: 0.0) -> None:
@@ -177,11 +179,8 @@ class Guard:
         self._checked_at = now
         if self._is_service:
             own_container.beat(process.STALLED_SECONDS)
-            own_container.report_socket(is_suspect=bool(self._probes.runtime_problem))
-            if applied.version(self._cluster.project) != self._version or own_container.has_new_owner(
-                self._cluster.project
-            ):
-                _LOG.info("another configuration was applied: the guard restarts")
+            if why := self._why_restart():
+                _LOG.info("%s: the guard restarts", why)
                 return False
         if (self._cluster.project.source / CONFIG).exists():
             self._project_seen_at = now
@@ -196,6 +195,14 @@ class Guard:
             return True
         _LOG.info("another guard has taken over: this guard exits")
         return False
+
+    def _why_restart(self) -> str | None:
+        project = self._cluster.project
+        if applied.version(project) != self._version or own_container.has_new_owner(project):
+            return "another configuration was applied"
+        if self._probes.runtime_problem and docker_socket.is_replaced():
+            return "Docker has a new socket"
+        return None
 
     def _iterate(self) -> None:
         due = time.monotonic() + TICK_SECONDS
@@ -215,7 +222,7 @@ class Guard:
             self._apply(observation)
 
     def _apply(self, observation: Observation) -> None:
-        if isinstance(observation, Miss) and observation.kind is NoAnswer.SILENT and self._lateness() > STALL_SECONDS:
+        if isinstance(observation, Miss) and observation.kind in _TIMEOUTS and self._lateness() > STALL_SECONDS:
             observation = replace(observation, kind=NoAnswer.STARVED)
         self._view = apply(self._view, observation)
         if isinstance(observation, Answer) and observation.flushed:

@@ -154,6 +154,7 @@ class Node:
     lost_wal_since: float | None = None  # when it began to wait for WAL that the primary has lost
     misses: tuple[Miss, ...] = ()  # since its last answer
     refusals: tuple[Miss, ...] = ()  # failed new connections since the last that succeeded
+    blocked: float = -math.inf  # it answered only by the second route
     second_route_failed: float = -math.inf
     exit: Exit | None = None  # since its last answer
     inspection: Inspection | None = None
@@ -381,7 +382,7 @@ def _apply_miss(node: Node, miss: Miss | SecondRouteFailed) -> Node:
     if isinstance(miss, SecondRouteFailed):
         return replace(node, second_route_failed=miss.at)
     if miss.kind is NoAnswer.BLOCKED:  # then the lost connection was no crash
-        node = replace(node, crashes=tuple(at for at in node.crashes if at < node.answered))
+        node = replace(node, blocked=miss.at, crashes=tuple(at for at in node.crashes if at < node.answered))
     if miss.kind in _NO_FAILURE:
         return replace(node, misses=(), refusals=(), alive_at=max(node.alive_at, miss.at))
     if miss.new_client:

@@ -1,19 +1,15 @@
 """What the guard does only as a service: it reports to its health check, and follows `docker compose up`."""
 
-import errno
 import os
-import socket
 from contextlib import suppress
 from pathlib import Path
 
 from haop.cluster import Cluster
-from haop.model.config.hosts import SOCKET
 from haop.project import Project, applied
 from haop.system import state_file
 from haop.system.clock import moment
 
 _BEAT = Path("/tmp/beat")  # noqa: S108 - in the container's memory; templates/guard/guard.sh.j2 reads it
-_DEAD_SOCKET = _BEAT.with_name("dead-socket")
 
 
 def is_service(project: Project) -> bool:
@@ -30,25 +26,6 @@ def beat(seconds: float) -> None:
     """Tell the health check that the guard hangs, unless it calls this again within so many seconds."""
     with suppress(OSError):
         state_file.replace(_BEAT, f"{os.getpid()} {moment().seconds + seconds:.0f}\n", durable=False)
-
-
-def report_socket(*, is_suspect: bool) -> None:
-    """Tell the health check whether Docker's socket is dead: only a restart of the container mounts its successor.
-
-    The guard does not exit by itself, because it sends the alerts while Docker is away. That Docker runs the health
-    check shows that it is back.
-    """
-    with suppress(OSError):
-        if is_suspect and _is_socket_dead():
-            _DEAD_SOCKET.touch()
-        else:
-            _DEAD_SOCKET.unlink(missing_ok=True)
-
-
-def _is_socket_dead() -> bool:
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(0)
-        return connection.connect_ex(SOCKET) == errno.ECONNREFUSED
 
 
 def is_in_effect(project: Project) -> bool:

@@ -192,7 +192,7 @@ class Probes:
 
     def _poll(self, name: str) -> None:
         endpoint, login = self._cluster.runtime.endpoint(name), self._cluster.accounts.admin
-        answered, state = time.monotonic(), None
+        answered, state, is_reopened = time.monotonic(), None, False
         with ProbeConnection(endpoint, login) as server:
             while not self._until.is_set():
                 try:
@@ -204,13 +204,15 @@ class Probes:
                     )
                     self._until.wait(_FAST_RETRY_SECONDS if quickly else _RETRY_SECONDS)
                     continue
-                was_blocked = name in self._blocked
-                self._blocked.discard(name)
                 if result is None:
-                    if was_blocked:  # the connection may be dead for good
+                    kind = NoAnswer.HUNG if is_reopened else NoAnswer.SILENT  # a new login shows that the port works
+                    if name in self._blocked and not is_reopened:  # a firewall may have cut this connection for good
                         server.close()
-                    self._missed(name, NoAnswer.SILENT, str(NoAnswer.SILENT))
+                        is_reopened = True
+                    self._missed(name, kind, str(kind))
                     continue
+                is_reopened = False
+                self._blocked.discard(name)
                 self._problems.clear(name)
                 standby = result.role is Role.STANDBY
                 (self._primaries.discard if standby else self._primaries.add)(name)

@@ -8,6 +8,7 @@ from haop.errors import CommandFailed, HaopError
 from haop.guard import config
 from haop.guard.config import STOP_SECONDS, GuardService
 from haop.model.config.sections import NOTIFY_URLS, PROGRAM
+from haop.project import guard_hold
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -40,7 +41,7 @@ def replace_outdated(cluster: Cluster, progress: Progress) -> None:
     """Give a running guard the container of the current `stack/`: it mounts the volume of each node."""
     services = {NAME: cluster.sidecar(NAME)}
     if cluster.runtime.create(services, progress.step):
-        with progress.step("replace the guard's container"):
+        with progress.step("replace the guard's container"), guard_hold.hold(cluster.project):  # not during a failover
             stop(cluster)
             cluster.runtime.create(services, progress.step)
             cluster.runtime.start(services[NAME])

@@ -20,6 +20,7 @@ class NoAnswer(StrEnum):
     """Why a probe got no answer."""
 
     SILENT = "no answer in time"
+    HUNG = "a new session gets no answer"
     STARVED = "no answer in time, on a machine that lets every program wait"
     REFUSED = "connection refused"
     STOPPED = "all its processes are stopped"
@@ -57,6 +58,7 @@ class Unreachable:
     reason: str
     kind: NoAnswer | None = None  # the kind of failure, if the server was asked
     code: str | None = None  # SQLSTATE, if the server sent one
+    had_session: bool = False  # the login worked, and a statement failed
     has_primary_data: bool = False  # the server refuses haop or is blocked, and its data are a primary's
 
     @property

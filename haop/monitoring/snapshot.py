@@ -270,7 +270,13 @@ class Sampler:
             except (HaopError, OSError) as problem:  # an outage must be reported without Docker, too
                 service = ServiceState(State.UNKNOWN, remark=str(problem))
             return Unreachable(
-                name=name, endpoint=endpoint, service=service, reason=error.message, kind=error.kind, code=error.code
+                name=name,
+                endpoint=endpoint,
+                service=service,
+                reason=error.message,
+                kind=error.kind,
+                code=error.code,
+                had_session=error.had_session,
             )
         return Reachable(name=name, endpoint=endpoint, service=self._service(name), server=server)
 

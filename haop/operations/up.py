@@ -112,22 +112,23 @@ def _up(
     render.write(cluster.project, cluster.stack())
     new_nodes = [name for name, found in states.items() if found.state is State.ABSENT]
     with ExitStack() as recorded:
-        with claims.claim(cluster.project, new_nodes, cloning=True):
-            if cluster.deployment.has_guard:
-                applied.stage(cluster.project)
-            outdated = cluster.runtime.create(services, progress.step)
-            for feature in features():
-                feature.before_start(cluster, orphan_names)
-            outcome = recorded.enter_context(audited(cluster.project, "up"))
-            recorded.enter_context(disks.explain_disk_full(cluster))
-            outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
-        _clean_up(cluster, progress)
-        if prune and orphan_names:
-            orphans.remove(cluster, orphan_names, progress)
-            outcome.detail += f"; removed {', '.join(orphan_names)}"
-        engine.record_hosts(forget_silent=prune)
-        for feature in hooks:
-            feature.after_up(cluster, progress)
+        with orphans.never_promoted(cluster, orphan_names):
+            with claims.claim(cluster.project, new_nodes, cloning=True):
+                if cluster.deployment.has_guard:
+                    applied.stage(cluster.project)
+                outdated = cluster.runtime.create(services, progress.step)
+                for feature in features():
+                    feature.before_start(cluster, orphan_names)
+                outcome = recorded.enter_context(audited(cluster.project, "up"))
+                recorded.enter_context(disks.explain_disk_full(cluster))
+                outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
+            _clean_up(cluster, progress)
+            if prune and orphan_names:
+                orphans.remove(cluster, orphan_names, progress)
+                outcome.detail += f"; removed {', '.join(orphan_names)}"
+            engine.record_hosts(forget_silent=prune)
+            for feature in hooks:
+                feature.after_up(cluster, progress)
         assessment = _restart_outdated(cluster, outdated, progress, consent, renews_routes=_renews_routes(cluster))
         if not any(finding.code == _RESTART_NEEDED for finding in assessment.findings):
             render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again

@@ -42,8 +42,9 @@ _SPARE_SECONDS = 10.0  # a session that was idle for longer may have lost its se
 class Unanswered(ConnectionFailed):
     """The server did not answer, or answered with an error; with the kind of failure."""
 
-    def __init__(self, kind: NoAnswer, why: str, code: str | None = None) -> None:
+    def __init__(self, kind: NoAnswer, why: str, code: str | None = None, *, had_session: bool = False) -> None:
         super().__init__(why)
+        self.had_session = had_session
         self.kind = kind
         self.code = code  # SQLSTATE; None if the server sent none
 
@@ -69,8 +70,8 @@ def statement_failure(error: psycopg.Error) -> Unanswered:
     """The failure of a statement on an open connection."""
     why, code = reason(error), error.sqlstate
     if code is None:
-        return Unanswered(NoAnswer.SILENT if "no answer within" in why else NoAnswer.LOST, why)
-    return Unanswered(classify_sqlstate(code), why, code)
+        return Unanswered(NoAnswer.SILENT if "no answer within" in why else NoAnswer.LOST, why, had_session=True)
+    return Unanswered(classify_sqlstate(code), why, code, had_session=True)
 
 
 def classify_sqlstate(code: str | None) -> NoAnswer:

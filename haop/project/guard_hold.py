@@ -100,7 +100,8 @@ def hold_until_primary(project: Project) -> Iterator[None]:
     """Like `hold`, for a command that leaves the start of the primary to `haop up`: `note_primary` ends it early."""
     is_outermost = project.root not in _until_primary
     try:
-        _until_primary.setdefault(project.root, ExitStack()).enter_context(hold(project))
+        if project.spec.deployment.has_guard:
+            _until_primary.setdefault(project.root, ExitStack()).enter_context(hold(project))
         yield
     finally:
         if is_outermost:
@@ -185,7 +186,7 @@ def held_by(project: Project) -> locks.Holder | None:
 
 
 def will_act(project: Project) -> bool:
-    """Whether a guard runs and is not paused, so that it acts once no command is running."""
+    """Whether a guard runs and is not paused, so that it acts unless a command holds it."""
     return locks.holder(lock_file(project)) is not None and not paused(project)
 
 

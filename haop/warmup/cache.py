@@ -69,7 +69,7 @@ def _load(primary: Endpoint, standby: Endpoint, login: Login, batches: Sequence[
     ):
         load = sql.SQL(query("warmup/load")).format(schema=sql.Identifier(_declare(source, target)))
         for batch in batches:
-            # The guard is idle while a command runs, so the warm-up must end with the primary.
+            # The warm-up ends with the primary: it would slow the standby's promotion.
             source.execute("SELECT")
             # The table is locked, or was truncated since the list was made.
             with suppress(psycopg.errors.LockNotAvailable, psycopg.DataError, psycopg.InternalError):

@@ -1,5 +1,6 @@
 """The guard protects the cluster while a command asks or works, and leaves alone what the command is changing."""
 
+import re
 import signal
 import sys
 import time
@@ -68,6 +69,33 @@ def test_question_holds_no_lock(shop, command):
 
     assert "not confirmed" in answered(shop, command.replace("STANDBY", support.standby_of(shop)), answer, code=2)
     assert holders == [None, None]
+
+
+def test_up_goes_on_after_a_failover_if_its_restart_is_declined(shop):
+    config = shop.project.root / "haop.toml"
+    before = config.read_text()
+    config.write_text(re.sub(r"(?m)^\[postgres.parameters\].*", r"\g<0>\nmax_files_per_process = 900", before))
+
+    def answer():
+        fail_over(shop)
+        await_healthy(shop)
+        return "n"
+
+    try:
+        assert '"restart-needed"' in answered(shop, "up --json", answer, code=0)
+    finally:
+        config.write_text(before)
+
+
+def test_node_that_up_removes_is_not_promoted(shop):
+    config, removed = shop.project.root / "haop.toml", support.standby_of(shop)
+    before = config.read_text()
+    config.write_text(re.sub(rf'\[\[nodes\]\].*\nname = "{removed}".*\nport.*\n', "", before))
+    try:
+        with suspended(shop, "up", "before haop.project.applied.stage"):
+            assert fail_over(shop) != removed
+    finally:
+        config.write_text(before)
 
 
 def test_manual_failover_works_during_a_question(shop, haop):

@@ -1,23 +1,26 @@
-"""Faults of the machine around a working database: a firewall, a late backup disk, a new socket of Docker."""
+"""Faults of the machine around a working database: a firewall, and a late backup disk."""
 
 import os
 import signal
 import time
 from contextlib import closing, contextmanager
+from types import SimpleNamespace
 
 import psutil
 import pytest
 
+from haop.guard import failed_services
 from haop.model.service import State
 from haop.monitoring.messages import writes_of
 from haop.monitoring.snapshot import Sampler
 from haop.operations import status
+from haop.project import relation
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take_backup, write
 from tests.compose import stacks
-from tests.guard.conftest import await_primary, guard_log
+from tests.guard.conftest import await_primary
 from tests.guard.events import await_event, events
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.differs("compose")]
@@ -65,7 +68,6 @@ class TestSecondRoute:
             refused = haop("-C", str(shop.project.root), "failover", "--yes")
             assert (refused.code, "firewall" in refused.err) == (2, True)
         assert (support.primary_of(shop), events(shop, "guard failover")) == (primary, before)
-        assert "cannot reach its published port" in guard_log(shop)
 
     def test_primary_that_no_client_can_reach_is_replaced(self, shop):
         with firewall(shop, old := support.primary_of(shop), 'iifname != "lo" drop'):
@@ -112,3 +114,10 @@ def test_service_that_was_stopped_stays_stopped(shop):
     time.sleep(6)
     assert shop.runtime.state("backup").state is not State.RUNNING
     shop.runtime.start(shop.sidecar("backup"))
+
+
+def test_failed_service_stays_stopped_on_a_superseded_machine(shop, monkeypatch):
+    assert failed_services._may_start(shop)
+    monkeypatch.setattr(relation, "read", lambda _: SimpleNamespace(stage=relation.Stage.SUPERSEDED))
+    assert not failed_services._may_start(shop)
+    monkeypatch.undo()

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide
+from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, suspects
 from haop.guard.observations import (
     Answer,
     CleanupDone,
@@ -19,6 +19,7 @@ from haop.guard.observations import (
     Miss,
     Observation,
     RepairStarted,
+    SecondRouteFailed,
     Tick,
     View,
     apply,
@@ -228,3 +229,34 @@ def test_restarted_primary_triggers_cleanup() -> None:
     healthy = view(Answer("db1", 10.0, Role.PRIMARY, 1), Answer("db2", 10.0, Role.STANDBY, 1), CleanupDone("db1", 1))
     back = apply(apply(healthy, Exit("db1", 20.0, "it was killed")), Answer("db1", 25.0, Role.PRIMARY, 1))
     assert decide(back, 25.1) == CleanUp("db1", 1)
+
+
+SILENCE, ANSWERS = missed(101.0, 101.5, 102.0), standby("db2", 103.0)
+NO_LOGINS = (*missed(99.0, 101.0, 102.5, new_client=True), primary("db1", 103.0))
+
+
+@pytest.mark.parametrize(("seen", "asked", "replaced"), [
+    pytest.param(SILENCE, True, False, id="no result yet, or Docker cannot be asked"),
+    pytest.param((*SILENCE, SecondRouteFailed("db1", 101.0)), True, True, id="silent on both routes"),
+    pytest.param((*SILENCE, SecondRouteFailed("db1", 99.0)), True, False, id="it failed before the last answer"),
+    pytest.param((*SILENCE, *missed(102.1, kind=NoAnswer.BLOCKED)), False, False, id="it answers there"),
+    pytest.param(NO_LOGINS, True, False, id="only new connections fail"),
+    pytest.param((*NO_LOGINS, SecondRouteFailed("db1", 100.0)), True, True, id="they fail on both routes"),
+    pytest.param(missed(101.0, 101.5, 102.0, kind=NoAnswer.HUNG), False, True, id="a login works, its query hangs"),
+    pytest.param(missed(102.0, kind=NoAnswer.STOPPED), False, True, id="frozen"),
+    pytest.param((*missed(100.2, kind=NoAnswer.LOST), KILLED), False, True, id="killed"),
+])  # fmt: skip
+def test_silence_needs_the_second_route(seen, asked, replaced):
+    found = replace(view(*HEALTHY, *seen, ANSWERS), has_second_route=True)
+    assert (suspects(found, 103.0) == ["db1"], isinstance(decide(found, 103.0), FailOver)) == (asked, replaced)
+
+
+@pytest.mark.parametrize(("receiving", "expected"), [(True, FailOver), (False, Repair)])
+def test_standby_of_a_blocked_primary_is_a_candidate_only_while_it_receives(receiving, expected):
+    blind = (*missed(999.0, kind=NoAnswer.BLOCKED), standby("db2", 1000.0, receiving=receiving))
+    assert type(decide(view(*HEALTHY, *blind, stopped("db1", 1000.0, has_primary_data=True)), 1000.5)) is expected
+
+
+def test_primary_is_restarted_if_a_command_has_claimed_its_only_standby():
+    found = view(*HEALTHY, *KILLED_AND_SEEN).with_claims(frozenset({"db2"}), 101.0)
+    assert decide(found, 101.3) == Repair("db1", "exit code 137; no streaming standby to promote")

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from haop.engines import blindness, primary_setup
@@ -100,16 +100,13 @@ def converge(members: Members, services: Mapping[str, Service], progress: Progre
     """
     primary_setup.restore_access(members)
     converging = _Converging(members, services, progress)
-    with ExitStack() as claimed:
-        with guard_hold.hold(members.project):
-            if begun := intent.read(members.project):
-                with progress.step(f"recover from the interrupted {begun.action} of {begun.node}"):
-                    recovery.recover(members, begun.node)
-            plan = _survey(members)
-            converging.begin(plan)
-            claimed.enter_context(claims.claim(members.project, plan.rejoin, cloning=True))
-        converging.complete(plan)
-    converging.verify()
+    with guard_hold.hold(members.project):
+        if begun := intent.read(members.project):
+            with progress.step(f"recover from the interrupted {begun.action} of {begun.node}"):
+                recovery.recover(members, begun.node)
+        plan = _survey(members)
+        converging.begin(plan)
+    converging.complete(plan)
     return plan
 
 
@@ -145,6 +142,7 @@ class _Converging:
         self.start_standbys(plan.standbys)
         for name in plan.rejoin:
             self.rejoin(name)
+        self.verify()
 
     def reconnect_networks(self) -> None:
         """Reconnect nodes that an interrupted drill or an operator disconnected from the network."""
@@ -206,7 +204,8 @@ class _Converging:
             yield
         except BaseException:
             for name in clones:
-                self.runtime.stop(name)
+                if not self.members.may_be_primary(name):  # the guard of an earlier release may have promoted it
+                    self.runtime.stop(name)
             raise
 
     def start(self, names: Collection[str]) -> None:

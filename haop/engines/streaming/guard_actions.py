@@ -20,7 +20,7 @@ from haop.model.server import Role, Slot
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import control, observe, replication
 from haop.postgres.connection import BoundedConnection
-from haop.project import guard_hold, losses
+from haop.project import claims, guard_hold, losses
 from haop.system.progress import NO_PROGRESS
 
 
@@ -107,7 +107,7 @@ class StreamingGuardOperations:
             members.promotions.settle(primary)
             with members.connected(primary) as connection:
                 replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
-            recovery.repoint_standbys(members)
+            recovery.repoint_standbys(members, but=claims.claimed(members.project))
         return discarded_wal.collect(members.project, members.data).removeprefix("; ")
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:

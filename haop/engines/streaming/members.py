@@ -273,7 +273,8 @@ class Members(Nodes):
     def drop_slots_of_standby(self, name: str) -> None:
         """Drop the slots that a former primary has for the other nodes: they would retain WAL for ever."""
         with self.connected(name) as connection:
-            replication.drop_slots(connection, [node.slot for node in self.spec.nodes])
+            if replication.in_recovery(connection):  # the guard may have promoted it meanwhile
+                replication.drop_slots(connection, [node.slot for node in self.spec.nodes])
 
 
 def service(

@@ -1,5 +1,6 @@
 """Recovers from an interrupted change of roles: reinstates a primary if there is certainly no other."""
 
+from collections.abc import Collection
 from contextlib import suppress
 
 from haop.engines.streaming import candidates, following, hints
@@ -75,18 +76,18 @@ def start_without_primary(members: Members, name: str) -> None:
     members.runtime.start(members.services()[name])
 
 
-def repoint_standbys(members: Members) -> None:
+def repoint_standbys(members: Members, *, but: Collection[str] = ()) -> None:
     """Repoint standbys that still follow a former primary, and clean up after promotions that failed."""
     status = members.observe()
     if primary := status.primary:
         with connected(primary.endpoint, members.accounts.admin) as connection:
             replication.fill_histories(connection)
         for node in status.nodes:
-            if not isinstance(node, Reachable):
+            if not isinstance(node, Reachable) and node.name not in but:
                 following.follow_primary(members, status, node.name)
         for standby in status.standbys:
             members.clean_up_promotion(standby.name)
-            if not status.streams(standby.name) and not status.diverged(standby):
+            if standby.name not in but and not status.streams(standby.name) and not status.diverged(standby):
                 members.repoint(standby.name, primary.name)
 
 

@@ -69,9 +69,10 @@ class ContainerCreator:
             moved = (n for n, found in existing.items() if found["Config"]["Image"] == tag and found["Image"] != tagged)
             outdated += moved
         running = {name: found for name, found in existing.items() if found["State"]["Running"]}
-        if images := self._missing_images() if running.keys() & outdated else ():
-            with step(f"pull {', '.join(images)}") as report:  # before any container is stopped
-                self._run("pull", *(name for name in services if self._image(name) in images), report=report)
+        needed = {self._image(name) for name in services if name in outdated or name not in existing}
+        if running and needed and (missing := [each for each in self._missing_images() if each in needed]):
+            with step(f"pull {', '.join(missing)}") as report:  # before any container is stopped or claimed
+                self._run("pull", *(name for name in services if self._image(name) in missing), report=report)
         stale = outdated if self._containers.have_networks(*networks) else existing
         due = [name for name in services if name not in existing or (name in stale and name not in running)]
         if not (is_applied := self._is_applied()):

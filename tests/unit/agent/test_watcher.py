@@ -125,3 +125,17 @@ def test_no_member_is_defragmented_while_another_is_down(host):
     with pytest.raises(RequestFailed):
         watcher.defragment(host.watcher, "lock")
     assert not host.sent("maintenance/defragment")
+
+
+@pytest.mark.parametrize(
+    ("error", "policy", "starts"),
+    [("no such folder", "unless-stopped", 1), ("", "unless-stopped", 0), ("no such folder", "no", 0)],
+    ids=["its start failed", "stopped on purpose", "it must not restart"],
+)
+def test_only_a_container_whose_start_failed_is_started(host, monkeypatch, error, policy, starts):
+    backup, started = container("backup"), []
+    backup.attrs["State"]["Error"], backup.attrs["HostConfig"] = error, {"RestartPolicy": {"Name": policy}}
+    backup.start = lambda: started.append(1)
+    monkeypatch.setattr(host.watcher, "containers", lambda: {"backup": backup})
+    host.watcher.start_failed()
+    assert len(started) == starts
