@@ -22,6 +22,7 @@ from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
 from haop.project import STATE, guard_hold, relation
 from haop.project.audit import audited
+from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.upgrade import databases
@@ -125,9 +126,11 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
     with watch, audited(cluster.project, "adopt --undo") as outcome, connect_client() as docker:
         outcome.detail, outcome.loss = f"{state.container}, volume {state.taken.volume}", lost
         if not state.released:
+            if needs_primary := state.moved and (not state.dump or _others_may_be_primary(cluster)):
+                _move_primary_to_adopted_node(cluster, progress)
             with guard_hold.hold(cluster.project):
-                if state.moved and (not state.dump or _others_may_be_primary(cluster)):
-                    _move_primary_to_adopted_node(cluster, progress)
+                if needs_primary and not cluster.may_be_primary("db1"):
+                    raise HaopError("the guard has replaced db1 meanwhile", hint="repeat it: haop adopt --undo")
                 down.down(cluster, progress, volumes=False, report=lambda _: None)
             state = state.save(root, released=True)
         if state.dump:
@@ -158,7 +161,10 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
     shutil.rmtree(cluster.project.stack, ignore_errors=True)
     (root / "haop.toml").rename(root / "haop.toml.undone")
-    return root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
+    undone = root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
+    state_file.sync_folder(undone)
+    state_file.sync_folder(undone.parent)
+    return undone
 
 
 class _Outage(outage.Outage):

@@ -10,6 +10,7 @@ from typing import Any
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.service import Endpoint
 from haop.project import relation
+from haop.system import state_file
 
 OWN = "own"  # the name of this machine's certificate and key
 CONNECT_SECONDS = 5.0
@@ -20,7 +21,7 @@ def own_certificate(records: Path) -> str:
     """This machine's certificate; it is created if it is missing."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
 
-    (folder := records / relation.FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
+    state_file.make_folder(folder := records / relation.FOLDER, mode=0o700)
     return certificates.self_signed(folder, OWN)
 
 

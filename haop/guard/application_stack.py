@@ -48,7 +48,7 @@ def complete_nodes(project: Project) -> list[str]:
 
 
 def forget(project: Project) -> None:
-    _record(project).unlink(missing_ok=True)
+    state_file.remove(_record(project))
 
 
 def why_incomplete(cluster: Cluster, node: str) -> str | None:

@@ -195,7 +195,7 @@ def status_of(project: Project, guard: GuardProcess) -> Mapping[str, Any]:
 
 def forget_status(project: Project) -> None:
     """Remove the last status, with the primary's WAL position and the problems in it."""
-    _status_file(project).unlink(missing_ok=True)
+    state_file.remove(_status_file(project))
 
 
 def last_status(project: Project) -> Mapping[str, Any]:
@@ -252,7 +252,7 @@ def ensure(project: Project) -> GuardProcess | None:
     if project.spec.guard_is_service:
         return service.start(Cluster.of(project), partial(running_guard, project))
     path = log(project)
-    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    state_file.make_folder(path.parent)
     if path.exists() and path.stat().st_size > _LOG_LIMIT:
         path.replace(path.with_suffix(".1"))
     path.touch(mode=0o600)

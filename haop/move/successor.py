@@ -66,7 +66,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
         project = write_project(folder, files)
     else:
         raise Refused("which hosts?", hint="name each: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1")
-    project.tls.mkdir(parents=True, exist_ok=True)
+    state_file.make_folder(project.tls)
     for name in _CA_FILES:
         if not (project.tls / name).exists():
             state_file.replace(project.tls / name, (old.project.tls / name).read_bytes(), mode=0o600)

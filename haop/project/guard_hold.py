@@ -57,7 +57,7 @@ def prepare(project: Project) -> None:
         OSError: it cannot be created.
     """
     path = ACTING.path(project)
-    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    state_file.make_folder(path.parent)
     path.touch(mode=0o644)
     _queue_file(path).touch(mode=0o644)
 
@@ -219,7 +219,7 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
 def resume(project: Project) -> Pause | None:
     """End the pause; returns the pause that was ended."""
     ended = paused(project)
-    _pause_file(project).unlink(missing_ok=True)
+    state_file.remove(_pause_file(project))
     return ended
 
 

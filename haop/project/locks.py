@@ -20,7 +20,7 @@ from typing import Any, Self
 
 from haop.errors import Refused
 from haop.project import Project, actor
-from haop.system import pids
+from haop.system import pids, state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 _FLOCK = struct.Struct("hhqqi4x")  # struct flock of Linux: type, whence, start, length, process
@@ -157,11 +157,19 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
             elif _is_same_file(descriptor, path):
                 path.unlink()
             for folder in created:
-                folder.rmdir()  # a refused command leaves nothing; a folder with files stays
+                _remove_or_flush(folder)
         with suppress(OSError):  # a program that is being started shares the descriptor for a moment
             _announce(descriptor, fcntl.F_UNLCK)
             fcntl.flock(descriptor, fcntl.LOCK_UN)
         os.close(descriptor)
+
+
+def _remove_or_flush(folder: Path) -> None:
+    """A refused command leaves nothing. A folder that has got records stays, also over a power cut."""
+    try:
+        folder.rmdir()
+    except OSError:
+        state_file.sync_folder(folder.parent)
 
 
 def read(path: Path) -> Mapping[str, Any] | None:

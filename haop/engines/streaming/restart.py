@@ -57,12 +57,13 @@ def in_place(members: Members, name: str, progress: Progress, note: EventCallbac
     if (service := members.runtime.state(name)).state is not State.RUNNING:
         hint = f"clone it again: haop rebuild {name}" if service.needs_rebuild else "start it: haop up"
         raise Refused(f"{name} is not running: {service.state}", hint=hint)
-    if members.may_be_primary(name) and (raised := [each for each in pending(members).of(name) if each.raised]):
+    is_primary = members.may_be_primary(name)
+    if is_primary and (raised := [each for each in pending(members).of(name) if each.raised]):
         raise Refused(
             f"{name} is the primary, and would have higher settings than its standbys: {', '.join(map(str, raised))}",
             hint="restart the standbys first: haop restart --rolling",
         )
-    _restart(members, name, progress, note)
+    _restart(members, name, progress, note, is_primary=is_primary)
 
 
 def all_in_place(members: Members, progress: Progress, note: EventCallback) -> None:
@@ -71,7 +72,7 @@ def all_in_place(members: Members, progress: Progress, note: EventCallback) -> N
     standbys = [node.name for node in observed.standbys]
     primary_first = pending(members).primary_first(frozenset())
     for name in [primary, *(node.name for node in observed.replaying)] if primary_first else [*standbys, primary]:
-        _restart(members, name, progress, note)
+        _restart(members, name, progress, note, is_primary=name == primary)
         if name == primary:
             _verify_replay(members, frozenset(standbys))
     if pending(members).nodes:  # some settings were raised, others lowered: the lowered ones need a second restart
@@ -119,7 +120,7 @@ def _lower(members: Members, progress: Progress, note: EventCallback) -> None:
     """
     primary = _primary(members)
     if pending(members).settings.get(primary):
-        _restart(members, primary, progress, note)
+        _restart(members, primary, progress, note, is_primary=True)
         _verify_replay(members, frozenset(node.name for node in members.spec.nodes) - {primary})
     replaying = {node.name for node in members.observe().replaying}
     for name in pending(members).nodes:
@@ -131,12 +132,15 @@ def _verify_replay(members: Members, standbys: frozenset[str]) -> None:
     verify_replay(members, await_streaming(members, standbys, REJOIN_SECONDS))
 
 
-def _restart(members: Members, name: str, progress: Progress, note: EventCallback = ignore_event) -> None:
+def _restart(
+    members: Members, name: str, progress: Progress, note: EventCallback = ignore_event, *, is_primary: bool = False
+) -> None:
+    """Raises `PrimaryChanged` if a failover has given the node another role than the caller expects."""
     is_outdated = name in members.runtime.create(members.services(), progress.step)  # it may pull an image
     observed = members.observe()
     if is_outdated:
         external_files.require_own_data(members.spec, observed, {name})
-    if not members.may_be_primary(name):
+    if not is_primary:
         with progress.step(f"restart {name}"):
             with claims.claim(members.project, [name]):
                 if members.may_be_primary(name):
