@@ -13,7 +13,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import commits_wait
 from haop.model.service import State
-from haop.project import guard_hold, load, unfinished
+from haop.project import load, unfinished
 from haop.system.progress import Progress
 
 NO_PRIMARY = "no primary"
@@ -85,8 +85,7 @@ class Outage:
 
     def _try_start(self) -> HaopError | OSError | None:
         try:
-            with guard_hold.hold_until_primary(self.cluster.project):
-                self.start()
+            self.start()
         except (HaopError, OSError) as error:
             return error
         return None
