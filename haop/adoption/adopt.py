@@ -133,6 +133,7 @@ def _take_over(
         state = state.save(folder, prepared=True)
     elif not state.moved:  # an older haop has not created them yet
         _create(cluster, progress)
+        state = _with_present_container(state, docker).save(folder)
     if lines := state.override:
         with progress.step(f"write {Path(lines.file).name}"):
             if state.done and not override.is_written(lines):
@@ -152,6 +153,13 @@ def _take_over(
         state = _move(cluster, state, docker, progress)
         before_switch()
         return _switch(cluster, state, client, before, progress)
+
+
+def _with_present_container(state: Record, docker: OldContainerClient) -> Record:
+    """After a failed attempt the old container has served again, and Compose may have replaced it since."""
+    old = docker.find(state.container)
+    has_data = not old.managed_by_haop and any(mount.source == state.taken.volume for mount in old.mounts)
+    return replace(state, id=old.id) if has_data else state
 
 
 def outages(assessment: status.Assessment) -> list[Finding]:
@@ -351,7 +359,10 @@ def _undone(cluster: Cluster, progress: Progress, error: HaopError) -> HaopError
         with defer_signals():
             undo.execute(cluster, state, progress)
     except HaopError as second:
-        return _Undone(f"{error.message}; then the return failed: {second.message}", hint="haop adopt --undo")
+        both = _Undone(f"{error.message}; then the return failed: {second.message}", hint="haop adopt --undo")
+        for note in getattr(second, "__notes__", ()):  # whether the database runs
+            both.add_note(note)
+        return both
     message = f"the adoption was undone, and {state.container} runs as before: {error.message}"
     return _Undone(message, hint="remove the cause, then run haop adopt again")
 

@@ -9,6 +9,7 @@ from haop.backup.config import Archive
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.project import Project, load_applied, own_folder, peek
+from haop.project.record_file import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
 DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
@@ -25,28 +26,35 @@ DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
     "rejoin": (),
     "restore": (),
     "salvage remove": (),
-    "up": ("from_backup",),  # and see `_up_destroys`
+    "up": ("from_backup",),  # and see `_start_destroys`
     "upgrade": (),  # without options it may resume a major upgrade
 }
 _HARMLESS_WITH = ("dry_run", "check", "serve")
 # These can replace the containers or files that show where a cluster of an earlier release has run from.
 _ERASE_ORIGINS = {"up", "down", "restart", "render", "upgrade"}
+_APPLY = {"up", "restart", "drill heal"}
+_START_NODES = {*_APPLY, "switchover", "failover", "drill alert"}
 
 
 def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> None:
     """Raise `Refused` if the command would destroy something of a cluster whose own folder is elsewhere."""
     project, destroys = cluster.project, _destroys(command, parameters)
-    if project.spec.hosts or not (destroys or command in _ERASE_ORIGINS):
+    if project.spec.hosts or not (destroys or command in _ERASE_ORIGINS | _START_NODES):
         return
-    own = own_folder.find(project, _origins(cluster))
-    if own and own != project.root and (destroys or (command == "up" and _up_destroys(cluster, own, parameters))):
+    try:
+        own = own_folder.find(project, _origins(cluster))
+    except Damaged:
+        if destroys or parameters.get("prune"):
+            raise
+        return  # it must not prevent a start or a failover
+    if own and own != project.root and (destroys or _start_destroys(cluster, own, command, parameters)):
         raise Refused(
             f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
-            hint="for a separate cluster, run in that folder: haop copy FOLDER; to change the original, repeat the "
-            "command there; if this folder has replaced that one: haop join --take-over",
+            hint="for a separate cluster, run in that folder: haop copy FOLDER; if this folder has replaced that one, "
+            "as the new release of a deployment does: haop join --take-over",
         )
-    if not parameters.get("check"):
-        with suppress(OSError):  # the command may be about to free a full disk
+    if own and not any(parameters.get(name) for name in _HARMLESS_WITH):
+        with suppress(OSError, Damaged):  # the command may be about to free a full disk
             own_folder.remember(project, own)
 
 
@@ -56,11 +64,13 @@ def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
     return not DESTRUCTIVE[command] or any(parameters[name] for name in DESTRUCTIVE[command])
 
 
-def _up_destroys(cluster: Cluster, own: Path, parameters: Mapping[str, Any]) -> bool:
-    """Whether `haop up` would start a second cluster on the original's files, remove a node, or let backups expire."""
-    if not own_folder.has_same_nodes(cluster.project, own):
+def _start_destroys(cluster: Cluster, own: Path, command: str, parameters: Mapping[str, Any]) -> bool:
+    """Whether it would start a second cluster on the original's files, remove a node, or let backups expire."""
+    if command in _START_NODES and not own_folder.has_same_nodes(cluster.project, own):
         return True
-    return bool(parameters["prune"] and cluster.runtime.orphans()) or _shortens_retention(cluster.project, own)
+    if parameters.get("prune") and cluster.runtime.orphans():
+        return True
+    return command in _APPLY and _shortens_retention(cluster.project, own)
 
 
 def _shortens_retention(project: Project, own: Path) -> bool:

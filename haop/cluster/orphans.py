@@ -47,8 +47,9 @@ def never_promoted(cluster: Cluster, names: Sequence[str]) -> Iterator[None]:
     Raises:
         Refused: one of them was promoted just now.
     """
-    with claims.claim(cluster.project, names):
-        if names and cluster.deployment.has_guard:
+    nodes = [name for name in names if is_node(cluster.project.spec, name)]
+    with claims.claim(cluster.project, nodes):
+        if nodes and cluster.deployment.has_guard:
             find(cluster)
         yield
 

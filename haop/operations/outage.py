@@ -10,9 +10,11 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 
 from haop.cluster import Cluster
+from haop.engines import blindness
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import commits_wait
 from haop.model.service import State
+from haop.model.status import blockage
 from haop.project import load, unfinished
 from haop.system.progress import Progress
 
@@ -110,8 +112,10 @@ def asking() -> Iterator[None]:
 
 
 def causes(cluster: Cluster) -> list[str]:
-    """Why clients have no database."""
-    observed = cluster.engine.observe()
+    """Why clients have no database. Raises `HaopError` if haop cannot see that."""
+    observed = blindness.observe(cluster.engine.observe, cluster.runtime, cluster.engine.role_on_disk)
+    if observed.refusing_primary in observed.blocked:
+        raise HaopError(blockage(observed.blocked))
     if not observed.primaries:
         return [NO_PRIMARY]
     is_blocked = observed.primary and commits_wait(cluster.project.spec, observed.primary.server)

@@ -13,8 +13,8 @@ from itertools import chain
 from pathlib import Path
 
 from haop.errors import BadConfiguration, Refused
-from haop.project import ENV, Project, audit, peek
-from haop.project.record_file import RecordFile
+from haop.project import Project, audit, peek
+from haop.project.record_file import Damaged, RecordFile
 from haop.system import pids
 
 _NAME = "folder.json"
@@ -49,7 +49,7 @@ def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
 def claim(project: Project) -> None:
     """Record the own folder of a cluster that was just started: this one, unless it has another."""
     if not project.is_applied:
-        with suppress(OSError):  # a full disk must not prevent a start
+        with suppress(OSError, Damaged):  # neither may prevent a start
             remember(project, find(project) or project.root)
 
 
@@ -96,7 +96,7 @@ def _places(record: _Record, root: Path) -> Iterator[Path]:
 def _stamp(folder: Path) -> str | None:
     """A value that a renamed folder keeps, and that no copy has; None if it cannot be read."""
     with suppress(OSError):
-        return f"{folder.stat().st_ino} {(folder / ENV).stat().st_ctime_ns}"
+        return str(folder.stat().st_ino)
     return None
 
 

@@ -58,12 +58,13 @@ def test_every_command_is_known_to_delete_or_not():
 
 def test_destructive_commands_are_refused_in_a_copy(shop):
     copy = copy_of(shop)
-    for command in REFUSED:
+    for command in (*REFUSED, "restart db1", "switchover", "failover"):  # they would start the copy's stale data
         assert_refused(copy, shop, command)
 
 
 def test_the_own_folder_may_be_renamed_moved_or_reached_by_a_link(shop, folder, haop):
     copy, renamed = copy_of(shop), shop.rename(folder / "renamed")
+    edit(renamed / ".env", "^", "# edited\n")
     assert_refused(copy, renamed, PROBE)
     assert haop("-C", "renamed", *PROBE.split()).code == 0
     (folder / "disk").mkdir()
@@ -84,6 +85,11 @@ def test_a_copy_may_delete_if(shop, haop, why):
     assert own_folder.find(load(copy)) == (copy if why == "taken over" else None)
 
 
+def test_damaged_record_refuses_only_what_deletes(shop, haop):
+    (shop / ".haop" / "folder.json").write_text("{")
+    assert (haop("-C", "shop", *PROBE.split()).code, haop("-C", "shop", "down").code) == (2, 0)
+
+
 def test_an_original_with_a_typo_is_protected(shop):
     copy = copy_of(shop)
     (shop / "haop.toml").write_text("[")
@@ -102,3 +108,4 @@ def test_up_in_a_copy_does_not_endanger_the_backups(folder, file, pattern, new):
     copy = copy_of(shop := started(folder, "compose"))
     edit(copy / file, pattern, new)
     assert_refused(copy, shop, "up")
+    assert_refused(copy, shop, "restart db2")
