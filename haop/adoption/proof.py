@@ -120,6 +120,7 @@ def verify(cluster: Cluster, state: Record, asking: Client, before: Mapping[str,
     endpoint = asking.containers.id(_ENDPOINT)
     after = json.loads(_await_answer(cluster, "db1", endpoint, lambda: asking.ask(host, login, statement)))
     needed = {*re.findall(r"(?m)^([\w.]+) =", cluster.settings())} - spec.parameters.keys()
+    needed.add("max_connections")  # raised by `rules.OWN_CONNECTIONS`
     if differences := changed_settings(before, after, needed):
         raise Failed(f"the application would get other settings: {'; '.join(differences)}")
 

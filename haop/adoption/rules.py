@@ -21,7 +21,7 @@ from haop.adoption.record import (
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
-from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
+from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec, max_connections
 from haop.model.config.spec import ClusterSpec, NodeSpec
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
@@ -46,6 +46,9 @@ PLAIN_DEFAULTS = {
     "tcp_keepalives_idle": "0",
     "tcp_keepalives_interval": "0",
 }
+# On one node at once: the guard's two probes, its metrics, its findings and its keeper of slots; two endpoints, the
+# health check, the backup service, the link of a follower, the exporter, and a command.
+OWN_CONNECTIONS = 12
 _LOGS_LOCK_WAITS_SINCE = 19
 _SECRET_SETTING, _HIDDEN = re.compile(r".*\..*(pass|secret|key|token).*"), "(not shown)"
 
@@ -95,6 +98,7 @@ def decide(
     parameters, dropped = carried_settings(server, nodes=len(choices.ports))
     defaults = PLAIN_DEFAULTS | ({"log_lock_waits": "on"} if server.major >= _LOGS_LOCK_WAITS_SINCE else {})
     parameters |= {name: value for name, value in defaults.items() if name not in parameters}
+    parameters["max_connections"] = str(max_connections(parameters) + OWN_CONNECTIONS)
     compose = ComposeSpec(image=dump.image if dump else choices.image or old.image)
     first, *more = choices.ports
     volume = dump.volume if dump else taken.volume
