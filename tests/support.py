@@ -9,13 +9,14 @@ import tempfile
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
 import psycopg
 import pytest
 from psycopg.sql import Literal
 
+from haop.agent import maintenance
 from haop.cluster import Cluster
 from haop.engines.base import Promotion, ignore_event
 from haop.engines.streaming.engine import StreamingEngine
@@ -410,7 +411,9 @@ def sql(cluster: Cluster, node: str, statement: str, *, database: str = "postgre
 
 
 def connect(cluster: Cluster, node: str, login: Login) -> "psycopg.Connection[tuple[object, ...]]":
-    """A plain connection to one node, as any client would open it."""
+    """A plain connection to one node, as any client would open it; not in haop's own database."""
+    if login.database == maintenance.DATABASE:
+        login = replace(login, database="postgres")
     endpoint = cluster.runtime.endpoint(node)
     return psycopg.connect(
         host=endpoint.host, port=endpoint.port, autocommit=True, connect_timeout=2, **login.parameters()

@@ -1,4 +1,4 @@
-"""The script of psql that sets the passwords of `.env`, and creates haop's roles, before a node runs.
+"""The script of psql that sets the passwords of `.env`, and creates haop's roles and database, before a node runs.
 
 The endpoint can then log in as soon as a node runs. Verifiers are in variables, not in the text.
 """
@@ -6,6 +6,7 @@ The endpoint can then log in as soon as a node runs. Verifiers are in variables,
 from collections.abc import Mapping, Sequence
 
 from haop.adoption.record import Account, OldServer
+from haop.agent import maintenance
 from haop.cluster import Cluster
 from haop.model.authentication import ADMIN
 from haop.postgres import roles as scram
@@ -46,7 +47,7 @@ def script(
     settings = {"adopted": "on"}
     for purpose, (name, password) in roles.items():
         settings |= {purpose: name, f"{purpose}_verifier": scram.verifier(password)}
-    lines += ["\\connect postgres", _DISABLE_LOGGING]
+    lines += [query("maintenance"), "\\gexec", f"\\connect {maintenance.DATABASE}", _DISABLE_LOGGING]
     for key, value in settings.items():
         variables[f"HAOP_ROLES_{key.upper()}"] = value
         lines.append(f"\\getenv value HAOP_ROLES_{key.upper()}")

@@ -2,7 +2,7 @@
 
 In the Patroni image (compose/patroni/Dockerfile):
 
-    start     the entry of a node: becomes Patroni
+    start     the entry of a node: becomes Patroni, through `patroni`
     watcher   one on each host: deletes the leader key of a dead primary, starts failed services, defragments etcd
     docker_socket  notices that the mounted socket of Docker has a successor
     reporter  a thread of the watcher: reports the containers and disks of its host, for metrics and notifications
@@ -11,6 +11,7 @@ In the Patroni image (compose/patroni/Dockerfile):
     pre_promote  with fast_failover: keeps Patroni from promoting a node that has lost the leader key
     etcd      the client of etcd that these share
     transport  HTTPS to etcd and Patroni, also for haop itself
+    maintenance  the database of haop's and Patroni's sessions
     rewind    wraps pg_rewind for Patroni
     clone     wraps pg_basebackup for Patroni
     keeper    keeps the WAL that these two discard, and reports lost commits; `diverged_wal` finds that WAL
@@ -20,7 +21,7 @@ In the Patroni image (compose/patroni/Dockerfile):
 
 The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
 programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `keeper`,
-`statistics`, and `slots` and `docker_socket`, which the guard runs, too.
+`maintenance`, `statistics`, and `slots` and `docker_socket`, which the guard runs, too.
 
 Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:
 the paths of the launchers in /opt/haop, and the keys of watch.json and of `fault.Fault`.

@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from haop.agent import keeper
+from haop.agent import keeper, maintenance
 from haop.agent.diverged_wal import SEGMENTS
 
 PATRONI_CONFIG = Path("/etc/haop/patroni.yml")
@@ -29,6 +29,9 @@ def rewind(arguments: list[str], bin_dir: Path, data: Path) -> int:
     saved.mkdir()
     try:
         on_primary = list_wal(bin_dir, source_of(arguments))
+        fallback = f"{source_of(arguments)} dbname={maintenance.FALLBACK}"
+        if not on_primary and (on_primary := list_wal(bin_dir, fallback)):
+            command += ["--source-server", fallback]  # the last one counts
         for segment in (data / "pg_wal").glob(SEGMENTS):
             (shutil.copy if segment.name in on_primary else os.link)(segment, saved / segment.name)
         done = subprocess.run(command, check=False, stderr=subprocess.PIPE, text=True, errors="replace")

@@ -20,6 +20,8 @@ from psycopg import sql
 from psycopg.abc import PQGen
 from psycopg.rows import TupleRow
 
+from haop.agent import maintenance
+
 T = TypeVar("T")
 
 INTERVAL_SECONDS = 1.0
@@ -317,7 +319,7 @@ class Keeper:
     def _connect(self, node: str, **more: Any) -> _Connection:
         login = self.settings["nodes"][node]["login"]
         own: dict[str, Any] = {"application_name": "haop_slots", "connect_timeout": 2, "gssencmode": "disable"}
-        return _Connection.connect(autocommit=True, prepare_threshold=None, **login, **own, **more)
+        return maintenance.connect(_Connection.connect, autocommit=True, prepare_threshold=None, **login, **own, **more)
 
 
 def _missing_copies(primary: Server, standbys: list[Server]) -> Iterator[tuple[str, str, int | None]]:

@@ -7,11 +7,13 @@ import sys
 from pathlib import Path
 from typing import Any
 
-PATRONI = ("/opt/patroni/bin/patroni", "/etc/haop/patroni.yml")
+_CONFIG = "/etc/haop/patroni.yml"
+# Not in this interpreter: Patroni's child processes would run the launcher again, as their main module.
+_RUN = "import sys; sys.path[0] = '/etc/haop/haop.zip'; from haop.agent.patroni import main; main()"
 
 
 def patroni_config() -> dict[str, Any]:
-    return dict(json.loads(Path(PATRONI[1]).read_text(encoding="utf-8")))
+    return dict(json.loads(Path(_CONFIG).read_text(encoding="utf-8")))
 
 
 def main() -> None:
@@ -26,4 +28,4 @@ def main() -> None:
         from haop.agent import etcd, fast_failover  # noqa: PLC0415 - would delay the start of every other node
 
         fast_failover.await_cut(etcd.Keys.of_patroni(config), config["name"])
-    os.execv(PATRONI[0], (*PATRONI, *sys.argv[1:]))  # noqa: S606 - a fixed program
+    os.execv(sys.executable, (sys.executable, "-c", _RUN, _CONFIG, *sys.argv[1:]))  # noqa: S606 - a fixed program

@@ -8,6 +8,8 @@ from typing import Any, TypedDict
 
 import psycopg
 
+from haop.agent import maintenance
+
 _PROMOTED = """SELECT (pg_stat_file(
     'pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', true)).modification"""
 
@@ -27,7 +29,7 @@ def restore(settings: Settings, node: str) -> None:
         psycopg.Error: the node does not answer, or is not the primary yet.
     """
     login = settings["logins"][node]
-    with psycopg.connect(**login, autocommit=True) as session:
+    with maintenance.connect(psycopg.connect, **login, autocommit=True) as session:
         ((promoted_at,),) = session.execute(_PROMOTED).fetchall()
         names = [name for (name,) in session.execute(settings["databases"].encode())] if promoted_at else []
     for database in names:

@@ -7,6 +7,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import TypeAlias
 
+from haop.agent import maintenance
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 
@@ -148,6 +149,8 @@ def judge_role(name: str, facts: RoleFacts | None, needs: Collection[str] = ()) 
         *(f"CONNECT on database {database}" for database in connects_to),
     )
     needed = {f"CONNECT on database {database}" for database in needs}
+    # That grant keeps the role from being dropped. `connects_to` has a CONNECT that it does not need.
+    needed |= {f"{grant} on database {maintenance.DATABASE}" for grant in ("TEMPORARY", "CONNECT, TEMPORARY")}
     return tuple(right for right in dict.fromkeys(rights) if right not in needed)
 
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
 
+from haop.agent import maintenance
 from haop.check import application, queries
 from haop.check.compare import TableComparison
 from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, judge_role, judge_tables
@@ -168,7 +169,7 @@ class _CheckRun:
         facts = queries.role_facts(self.primary.endpoint, self.admin, role, adopted=bool(spec.adopted))
         # Not only with sync_strict, which an operator removes for a while to go on with one copy.
         uses_slots = spec.copies_slots or (spec.hosts and spec.has_archive)
-        excess = judge_role(role, facts, needs={"postgres"} if uses_slots else ())
+        excess = judge_role(role, facts, needs={maintenance.DATABASE, maintenance.FALLBACK} if uses_slots else ())
         return Check(
             check="replication-role",
             node=self.primary.name,

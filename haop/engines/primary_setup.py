@@ -1,7 +1,7 @@
 """Sets up a primary: haop's roles, the application's database, and a changed password of the superuser."""
 
-from collections.abc import Sequence
-from contextlib import AbstractContextManager, ExitStack, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
 from itertools import product
 
@@ -11,7 +11,7 @@ from haop.model.authentication import StartupResponse
 from haop.model.settings import SUPERUSER
 from haop.model.status import FULL, Unreachable, no_primary_error
 from haop.postgres import replication, roles
-from haop.postgres.connection import BoundedConnection, Login, connected
+from haop.postgres.connection import BoundedConnection, Login, connected, query
 from haop.project import Project, Secrets
 from haop.project.audit import record
 from haop.project.records import KNOWN_PASSWORD
@@ -19,6 +19,24 @@ from haop.system import state_file
 from haop.system.waiting import wait_until
 
 _RELOAD_SECONDS = 5.0
+
+
+@contextmanager
+def maintenance_session(nodes: Nodes, primary: str) -> Iterator[BoundedConnection]:
+    """A session in haop's own database, which is created if it is missing. Its commits wait for no standby."""
+    with connect_to_primary(nodes, primary) as connection:
+        connection.execute("SET synchronous_commit = local")
+        roles.ensure_maintenance_database(connection)
+    with connect_to_primary(nodes, primary) as connection:
+        connection.execute("SET synchronous_commit = local")
+        yield connection
+
+
+def end_fallback_sessions(nodes: Nodes) -> None:
+    """Make lasting sessions that are older than haop's own database reconnect to it."""
+    for node in nodes.observe().reachable:
+        with suppress(ConnectionFailed), connected(node.endpoint, nodes.accounts.admin) as connection:
+            connection.execute(query("fallback_sessions"))
 
 
 def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:

@@ -160,7 +160,7 @@ class Guard:
             if seen == before != done and not self._view.busy:
                 with suppress(HaopError):  # the next round tries again
                     if primary := self._cluster.engine.observe().primary:
-                        statistics.restore(primary, self._cluster.accounts.admin, _ANALYSE_SECONDS)
+                        statistics.restore(primary, self._cluster.accounts, _ANALYSE_SECONDS)
                         done = primary.server.timeline
 
     def _run_monitoring(self) -> None:

@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from haop.agent import maintenance
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.monitoring import alerts, delivery, planned_stop, program, server
 from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE, addresses_digest
@@ -170,7 +171,7 @@ def _run_exporter(port: int, address: str) -> None:
         "prometheus-postgres-exporter",
         f"--web.listen-address=127.0.0.1:{port}",
         "--log.level=error",
-        DATA_SOURCE_URI=f"{address}/postgres?{tls}&connect_timeout=3",
+        DATA_SOURCE_URI=f"{address}/{maintenance.DATABASE}?{tls}&connect_timeout=3",
         DATA_SOURCE_USER="haop_exporter",
         DATA_SOURCE_PASS_FILE=str(_SECRETS / "exporter"),
     )

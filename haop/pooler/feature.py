@@ -48,7 +48,7 @@ class PoolerFeature(Feature):
         """Create the pooler's role and function on the primary, and wait until the pooler leads there."""
         if poolers(cluster.project.spec.sidecars) and (primary := cluster.engine.observe().primary):
             password = derived_password(cluster.secrets.admin_password, POOLER)
-            _prepare_server(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database, password)
+            _prepare_server(primary.endpoint, cluster.accounts.admin, password)
             with suppress(DeadlineExceeded):  # then `haop status` says why
                 wait_until(
                     lambda: all(found.severity is Severity.INFO for found in _access_findings(cluster, primary.name)),
@@ -199,13 +199,13 @@ def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
     return tuple(rows)
 
 
-def _prepare_server(primary: Endpoint, admin: Login, database: str, password: str) -> None:
-    """Create the pooler's role and auth function in a database, and set its password. Idempotent.
+def _prepare_server(primary: Endpoint, admin: Login, password: str) -> None:
+    """Create the pooler's role and auth function in haop's database, and set its password. Idempotent.
 
     Raises:
         ConnectionFailed: the server does not answer, or refuses it.
     """
-    with connected(primary, replace(admin, database=database)) as link:
+    with connected(primary, admin) as link:
         link.execute("SET synchronous_commit = local")
         link.execute(query("pooler/pooler"))
         roles.ensure_passwords(link, {POOLER: password})

@@ -18,6 +18,7 @@ from psycopg.abc import Buffer, PQGen
 from psycopg.adapt import Loader
 from psycopg.rows import TupleRow
 
+from haop.agent import maintenance
 from haop.errors import ConnectionFailed
 from haop.model import authentication, settings
 from haop.model.authentication import MAX_RESPONSE_BYTES, StartupResponse, parse_startup_response, startup_message
@@ -118,7 +119,7 @@ class Login:
 
     user: str
     password: str = field(repr=False)
-    database: str = "postgres"
+    database: str = maintenance.DATABASE
     ca: Path | None = None
     session: Mapping[str, str] = field(default_factory=dict)  # for haop's own sessions; the application's has none
     pooled: bool = False  # through PgBouncer
@@ -189,6 +190,7 @@ def open_connection(
     """
     endpoints, started = endpoint if isinstance(endpoint, tuple) else (endpoint,), time.monotonic()
     connect = partial(
+        maintenance.connect,
         BoundedConnection.connect,
         host=",".join(e.host for e in endpoints),
         port=",".join(str(e.port) for e in endpoints),

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 
 from psycopg import sql
 
+from haop.agent import maintenance
+from haop.errors import HaopError
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, connected, query
 
@@ -34,11 +36,27 @@ _FORBIDDEN = (
 )
 
 
+def ensure_maintenance_database(connection: BoundedConnection) -> None:
+    """Create the database of haop's sessions if it is missing; `ensure_roles` completes it.
+
+    Raises:
+        HaopError: an ordinary role has a database of that name.
+    """
+    for (statement,) in connection.execute(query("maintenance")).fetchall():
+        connection.execute(statement)
+    foreign = "SELECT FROM pg_database JOIN pg_roles ON pg_roles.oid = datdba WHERE datname = %s AND NOT rolsuper"
+    if connection.execute(foreign, [maintenance.DATABASE]).rowcount:
+        raise HaopError(
+            f"haop needs the database {maintenance.DATABASE} for itself, but its owner is not a superuser",
+            hint="rename or drop that database, or make postgres its owner; then: haop up",
+        )
+
+
 def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, str]], *, adopted: bool = False) -> None:
     """Create the missing roles.
 
     Args:
-        connection: of a superuser, on the primary.
+        connection: of a superuser, in the maintenance database of the primary.
         roles: purpose ("owner", "replication", "rewind", "monitor") to name and password. The password becomes a
             SCRAM verifier here, on the client: the server never sees the text, so no log can hold it.
         adopted: whether the server has had applications before haop: they keep their right to connect.
@@ -54,9 +72,10 @@ def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, s
 def allow_slot_functions(connection: BoundedConnection, replication_role: str) -> None:
     """As the replication role, in an ordinary session, a standby reads logical slots, and the archive moves its own."""
     if not connection.execute(
-        "SELECT WHERE has_database_privilege(%s, 'postgres', 'CONNECT')", [replication_role]
+        "SELECT WHERE has_database_privilege(%s, 'haop_maintenance', 'CONNECT')", [replication_role]
     ).rowcount:
-        connection.execute(sql.SQL("GRANT CONNECT ON DATABASE postgres TO {}").format(sql.Identifier(replication_role)))
+        grant = sql.SQL("GRANT CONNECT ON DATABASE haop_maintenance TO {}")
+        connection.execute(grant.format(sql.Identifier(replication_role)))
 
 
 def ensure_reader(connection: BoundedConnection, password: str) -> None:

@@ -111,19 +111,19 @@ def _values(endpoint: Endpoint, login: Login) -> Mapping[str, str]:
         return dict(connection.execute(_NEW_SESSION))
 
 
-def with_user(conninfo: str, user: str) -> str | None:
-    """The same connection string with that role, and a database; None if it has both, or is empty.
+def with_user(conninfo: str, user: str, database: str) -> str | None:
+    """The same connection string with that role and database; None if it has both, or is empty.
 
     A standby needs the database to copy logical slots. An earlier release named none.
 
-    >>> with_user("host=a user=replicator", "follower")
-    'dbname=postgres user=follower host=a'
-    >>> with_user("host=a user=replicator dbname=postgres", "replicator")
+    >>> with_user("host=a user=replicator", "follower", "postgres")
+    'user=follower host=a dbname=postgres'
+    >>> with_user("host=a user=replicator dbname=postgres", "replicator", "postgres")
     """
     parameters = conninfo_to_dict(conninfo)
-    if not parameters or (parameters.get("user", user) == user and "dbname" in parameters):
+    if not parameters or (parameters.get("user", user) == user and parameters.get("dbname") == database):
         return None
-    return make_conninfo("", **{"dbname": "postgres", **parameters, "user": user})
+    return make_conninfo("", **{**parameters, "user": user, "dbname": database})
 
 
 def with_endpoint(conninfo: str, endpoint: Endpoint) -> str:

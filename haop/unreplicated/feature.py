@@ -52,4 +52,4 @@ def _analyse(cluster: Cluster) -> None:
         return
     with suppress(HaopError):  # the promotion is done; `haop doctor` names the tables that are left
         if primary := cluster.engine.observe().primary:
-            statistics.restore(primary, cluster.accounts.admin, _ANALYSE_SECONDS)
+            statistics.restore(primary, cluster.accounts, _ANALYSE_SECONDS)

@@ -11,7 +11,8 @@ from dataclasses import replace
 import psycopg
 
 from haop.model.status import Reachable
-from haop.postgres.connection import BoundedConnection, Login, connected, query
+from haop.postgres.accounts import Accounts
+from haop.postgres.connection import BoundedConnection, connected, query
 
 _ANSWER_SECONDS = 10.0
 
@@ -27,14 +28,14 @@ def uncounted(connection: BoundedConnection, primary: Reachable) -> list[str]:
     return [name for (name,) in connection.execute(query("unreplicated/uncounted"), [primary.server.primary_since])]
 
 
-def restore(primary: Reachable, admin: Login, seconds: float) -> None:
+def restore(primary: Reachable, accounts: Accounts, seconds: float) -> None:
     """Analyse the uncounted tables, for at most that long. A table that is locked, or fails, is left out.
 
     Raises:
         Unanswered: the primary did not answer.
     """
-    end = time.monotonic() + seconds
-    with connected(primary.endpoint, admin) as connection:
+    end, admin = time.monotonic() + seconds, accounts.admin
+    with accounts.sessions.connected(primary.endpoint, admin) as connection:
         names = databases(connection)
     # Nothing is lost with these commits, so they do not wait for a standby.
     session = {**admin.session, "synchronous_commit": "local"}

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 import psycopg
 
+from haop.agent import maintenance
 from haop.model.status import Reachable
 from haop.postgres import stats
 from haop.postgres.accounts import Accounts
@@ -68,7 +69,7 @@ def survey(primary: Reachable, standbys: Iterable[Reachable], accounts: Accounts
 
 
 def _connected(
-    node: Reachable, accounts: Accounts, database: str = "postgres"
+    node: Reachable, accounts: Accounts, database: str = maintenance.DATABASE
 ) -> AbstractContextManager[BoundedConnection]:
     if database == accounts.admin.database:
         return accounts.sessions.connected(node.endpoint, accounts.admin, answer_seconds=_SECONDS)

@@ -18,7 +18,7 @@ replication_command() {  # connection, a command of the replication protocol
 primary_command() { replication_command "$(conninfo_of_any read-write)" "$1"; }
 
 query_primary() {  # SQL, for the primary
-    "${bin}psql" -XAtqw -F ' ' -c "$1" -d "$(conninfo read-write "$HAOP_MONITOR_USER") dbname=postgres"
+    maintenance_psql "$(conninfo read-write "$HAOP_MONITOR_USER")" -F ' ' -c "$1"
 }
 
 history_of() {  # timeline: the text of its history file, from the primary

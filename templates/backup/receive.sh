@@ -78,7 +78,7 @@ advance_slot() {
             FROM pg_stat_replication WHERE application_name = '$slot') AS archive
         WHERE slot_name = '$slot' AND lsn > restart_lsn" 2>/dev/null) || return 0  # `receive` logs that there is no primary
     if [ -z "$flushed" ]; then return; fi
-    if ! why=$("${bin}psql" -XAtqw -d "$(conninfo_of_any read-write) dbname=postgres" \
+    if ! why=$(maintenance_psql "$(conninfo_of_any read-write)" \
         -c "SELECT pg_catalog.pg_replication_slot_advance('$slot', '$flushed')" 2>&1); then
         log_line WARNING "cannot advance slot $slot: $why"
     fi

@@ -269,18 +269,24 @@ clean_up_restore() {
 
 psql_in_copy() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$private" -U postgres "$@"; }  # session in the copy
 
+# A backup of an earlier release lacks haop's database; any other may lack the database postgres.
+maintain_copy() {
+    if psql_in_copy -d haop_maintenance -c '' </dev/null 2>/dev/null; then set -- haop_maintenance "$@"; else set -- postgres "$@"; fi
+    psql_in_copy -d "$@"
+}
+
 as_owner() { psql_in_copy -U "$owner" "$@"; }
 
 primary() {
     list_problems
     cat "$HAOP_PASSWORD_FILE" >"$private/password"
-    psql_in_copy -d postgres -c 'SET log_statement = none; SET log_error_verbosity = terse; SET default_transaction_read_only = off' \
+    maintain_copy -c 'SET log_statement = none; SET log_error_verbosity = terse; SET default_transaction_read_only = off' \
         -c "$(older_data_sql "${HAOP_ADMIN:-postgres}" "$private/password")" >/dev/null
 }
 
 separate() {
     primary
-    psql_in_copy -d postgres -c 'SET default_transaction_read_only = off' \
+    maintain_copy -c 'SET default_transaction_read_only = off' \
         -c "WITH changed AS (UPDATE pg_subscription SET subslotname = NULL RETURNING subname)
             SELECT 'disabled x' || encode(textsend(subname::text), 'hex') FROM changed"
 }
@@ -290,14 +296,14 @@ separate() {
 #   unopened NAME           a database that cannot be opened: it was being dropped, or its files are missing
 #   prepared NAME DATABASE  a prepared transaction that is still open
 list_problems() {
-    psql_in_copy -d postgres -F ' ' <<'SQL' >"$private/databases"
+    maintain_copy -F ' ' <<'SQL' >"$private/databases"
 SELECT 'x' || encode(textsend(datname::text), 'hex'), regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g')
     FROM pg_database WHERE datallowconn OR datconnlimit = -2
 SQL
     while read -r name address; do
         if ! psql_in_copy -d "postgresql:///$address" -c 'SELECT count(*) FROM pg_class' </dev/null >/dev/null 2>&1; then echo "unopened $name"; fi
     done <"$private/databases"
-    psql_in_copy -d postgres -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
+    maintain_copy -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
 }
 
 audit() {

@@ -5,7 +5,7 @@
 # pre-data and post-data sections; both texts; and the rows of each table, which end with a line "\.".
 table() {  # DATABASE NEW WISH SQL FINGERPRINT...
     owner=$2
-    psql_in_copy -d postgres -v name="$1" >/dev/null <<'SQL'
+    maintain_copy -v name="$1" >/dev/null <<'SQL'
 SELECT set_config('haop.database', :'name', false);
 DO $$ BEGIN
     UPDATE pg_database SET datallowconn = true, datconnlimit = -1

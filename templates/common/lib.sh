@@ -13,6 +13,28 @@ find_psql() {
     fi
 }
 
+# Runs psql in haop's own database. Data of an earlier release lack it until `haop up`: then psql runs in postgres, or in
+# fallback_database. A server that has used up the connect timeout of two seconds gets no second attempt.
+maintenance_psql() {  # connection string, arguments of psql; runs it through the command in psql_runner if that is set
+    psql_server=$1
+    shift
+    read_clock
+    psql_begun=$centiseconds
+    ${psql_runner:-} "$(find_psql)" -XAtqw -d "$psql_server dbname=haop_maintenance" "$@" && return
+    psql_status=$?
+    read_clock
+    if [ "$psql_status" != 2 ] || [ "$((centiseconds - psql_begun))" -ge 195 ]; then return "$psql_status"; fi
+    # The session ends itself if the first attempt failed for another reason, as on a server that was starting.
+    ${psql_runner:-} "$(find_psql)" -XAtqw -d "$psql_server dbname=${fallback_database:-postgres}" \
+        -c "SELECT pg_terminate_backend(pg_backend_pid()) FROM pg_database WHERE datname = 'haop_maintenance'
+            AND datallowconn AND datconnlimit = -1 AND has_database_privilege(oid, 'CONNECT')" "$@"
+}
+
+read_clock() {  # sets centiseconds, without starting a program
+    if [ -r /proc/uptime ]; then read -r centiseconds _ </proc/uptime; else centiseconds=0.00; fi
+    centiseconds=$((${centiseconds%.*} * 100 + 1${centiseconds#*.} - 100))  # a leading zero would mean octal
+}
+
 quoted() {  # quotes a value for a connection string
     case $1 in *[\\\']*) ;; *) printf "'%s'" "$1"; return ;; esac
     printf "'%s'" "$(printf '%s' "$1" | sed "s/[\\\\']/\\\\&/g")"

@@ -19,7 +19,7 @@ prepare_older_data() {  # data directory, the two arguments of older_data_sql, m
     shift 3
     printf '%s\n' "$statement" | ${runner:-} "${bin:-}postgres" --single -D "$directory" -c archive_mode=off -c synchronous_standby_names= \
         -c exit_on_error=on -c default_transaction_read_only=off -c statement_timeout=0 -c search_path=pg_catalog \
-        -c log_error_verbosity=terse -c log_statement=none "$@" postgres >/dev/null
+        -c log_error_verbosity=terse -c log_statement=none "$@" template0 >/dev/null
 }
 
 # Replaces PostgreSQL's reason for the newest timeline, so that the archive takes that timeline for a restore.

@@ -25,13 +25,15 @@ client_certificate() {
     if [ -f "$HAOP_SECRETS/client.pem" ]; then printf ' %s=%s' sslcert "$HAOP_SECRETS/client.pem" sslkey "$HAOP_SECRETS/client.pem"; fi
 }
 
-query() {  # host, port, arguments of psql
+query() (  # host, port, arguments of psql
     place="host=$1 port=$2"
     shift 2
-    PGPASSWORD=$(cat "$HAOP_SECRETS/password") "$(find_psql)" -XAtqw -F ' ' -v VERBOSITY=terse -v ON_ERROR_STOP=1 "$@" \
-        -d "$place user=$(quoted "$HAOP_MONITOR_USER") dbname=postgres application_name=haop_endpoint connect_timeout=2
-        keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000$(auth_options)$(client_certificate)"
-}
+    PGPASSWORD=$(cat "$HAOP_SECRETS/password")
+    export PGPASSWORD
+    maintenance_psql "$place user=$(quoted "$HAOP_MONITOR_USER") application_name=haop_endpoint connect_timeout=2
+        keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000$(auth_options)$(client_certificate)" \
+        -F ' ' -v VERBOSITY=terse -v ON_ERROR_STOP=1 "$@"
+)
 
 # Reports once, then runs the requests on its input. Succeeds if follow.lua has closed the pipe.
 report_roles() {  # the file of a node, its name, host, port

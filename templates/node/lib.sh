@@ -15,6 +15,7 @@ slot=$HAOP_NODE
 case $slot in *-*) slot=$(printf '%s' "$slot" | tr - _) ;; esac
 client_name=$HAOP_NODE
 connect_seconds=2
+primary_database=haop_maintenance  # see maintenance_psql
 
 child=  # in a container: the background process that a signal stops
 untouched=  # a text that refuse appends
@@ -37,7 +38,7 @@ conninfo() {  # host, port, user
 }
 
 sql() {  # host, port, user, statement, optionally another one
-    "$(find_psql)" -XAtqw -F ' ' -d "$(conninfo "$1" "$2" "$3") dbname=postgres" -c "$4" ${5:+-c "$5"}
+    maintenance_psql "$(conninfo "$1" "$2" "$3")" -F ' ' -c "$4" ${5:+-c "$5"}
 }
 
 control_value() {  # data directory, label of pg_controldata

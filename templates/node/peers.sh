@@ -5,8 +5,8 @@
 all_receive="NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active AND slot_name <> '$slot')
     ${archive_slot:+AND EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '$archive_slot')}"
 
-# Role, timeline and system identifier of a peer, whether it has this node's slot, whether it has tablespaces, and
-# all_receive: each further login would take longer than all of this query. The control file has a new timeline only
+# Role, timeline and system identifier of a peer, whether it has this node's slot, whether it has tablespaces, the session's
+# database and all_receive: each further login would take longer than all of this query. The control file has a new timeline only
 # after the next checkpoint. So a primary's timeline is read from the name of its WAL file, a standby's also from the
 # names of the files it received.
 peer_query="SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE 'primary' END,
@@ -20,7 +20,7 @@ peer_query="SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE 'primary' E
     (SELECT system_identifier FROM pg_control_system()),
     EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '$slot'),
     EXISTS (SELECT FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global')),
-    $all_receive"
+    $all_receive, current_database()"
 
 # Whether a peer that runs as primary is fenced: it was started by mistake, and haop will stop it. With the same login
 # it sets peer_history, the history file of the peer's timeline; empty if that could not be read.
@@ -35,7 +35,7 @@ history_query() {  # timeline
     if [ "$1" -gt 1 ]; then printf "SELECT convert_from(pg_read_binary_file('pg_wal/%08X.history'), 'UTF8')" "$1"; fi
 }
 
-# Sets primary (its name, or empty), primary_host, primary_port, primary_timeline, and highest, the highest timeline of
+# Sets primary (its name, or empty), primary_host, primary_port, primary_database, primary_timeline, and highest, the highest timeline of
 # all peers. Comparing numbers is enough: a higher timeline is a later promotion, and two primaries on one timeline are
 # an error. Also sets primary_history (or empty), primary_has_slot, primary_has_spaces and primary_serves_all (t or f).
 find_primary() {
@@ -43,7 +43,7 @@ find_primary() {
     while read -r name host port; do
         if [ -z "$name" ] || [ "$name" = "$HAOP_NODE" ]; then continue; fi
         answer=$(sql "$host" "$port" "$HAOP_MONITOR_USER" "$peer_query" 2>/dev/null) || continue
-        read -r role timeline system has_slot has_spaces serves_all <<ANSWER
+        read -r role timeline system has_slot has_spaces serves_all peer_database <<ANSWER
 $answer
 ANSWER
         if [ -s "$identity" ] && [ "$system" != "$(cat "$identity")" ]; then
@@ -61,7 +61,7 @@ ANSWER
         if [ "$timeline" -gt "$primary_timeline" ]; then
             primary=$name primary_host=$host primary_port=$port primary_timeline=$timeline
             primary_history=$peer_history primary_has_slot=$has_slot primary_has_spaces=$has_spaces
-            primary_serves_all=$serves_all
+            primary_serves_all=$serves_all primary_database=$peer_database
         fi
     done <<NODES
 $nodes

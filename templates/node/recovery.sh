@@ -19,7 +19,7 @@ was_shut_down_cleanly() {
 }
 
 run_crash_recovery() {  # options: starts a single-user server, which recovers and exits
-    run_captured "${bin}postgres" --single -D "$PGDATA" -c "config_file=$(config_of "$PGDATA")" "$@" template1 </dev/null
+    run_captured "${bin}postgres" --single -D "$PGDATA" -c "config_file=$(config_of "$PGDATA")" "$@" template0 </dev/null
 }
 
 recover_without_clients() {  # data directory, options that set a recovery target: the server exits there

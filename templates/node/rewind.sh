@@ -2,7 +2,7 @@
 
 rewind() {  # an additional option of pg_rewind; the marker stays until its files are flushed
     "${bin}pg_rewind" "$1" ${on_linux:+--no-sync} -D "$PGDATA" --config-file="$(config_of "$PGDATA")" \
-        --source-server="$(conninfo "$primary_host" "$primary_port" "$HAOP_REWIND_USER") dbname=postgres"
+        --source-server="$(conninfo "$primary_host" "$primary_port" "$HAOP_REWIND_USER") dbname=$primary_database"
 }
 
 # Tests pg_rewind before it changes anything. If the primary does not answer, the next start tries again. If the primary

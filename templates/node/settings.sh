@@ -17,7 +17,7 @@ restore_settings() {  # data directory
 follow() {  # data directory
     restore_settings "$1"
     # The worker that copies logical slots needs a database.
-    setting=$(printf '%s dbname=postgres' "$(conninfo "$primary_host" "$primary_port" "$HAOP_REPLICATION_USER")" | sed "s/['\\\\]/&&/g")
+    setting=$(printf '%s dbname=%s' "$(conninfo "$primary_host" "$primary_port" "$HAOP_REPLICATION_USER")" "$primary_database" | sed "s/['\\\\]/&&/g")
     sed '/^primary_conninfo/d; /^primary_slot_name/d; /^synchronous_standby_names/d; /^synchronized_standby_slots/d' \
         "$1/postgresql.auto.conf" >"$1/postgresql.auto.conf.new"
     printf "primary_conninfo = '%s'\nprimary_slot_name = '%s'\n" "$setting" "$slot" >>"$1/postgresql.auto.conf.new"

@@ -23,7 +23,7 @@ serve() {
     rm -f "$state"/*
     touch "$state/writes" "$state/reads" "$state/verifiers"
     installed=$(version) lookup=
-    if ! version_is_before 1.21; then lookup=" auth_user=haop_pooler auth_dbname=$HAOP_DATABASE"; fi  # see copy_verifiers
+    if ! version_is_before 1.21; then lookup=" auth_user=haop_pooler auth_dbname=haop_maintenance"; fi  # see copy_verifiers
     raise_file_limit
     apply_settings
     now=$applied

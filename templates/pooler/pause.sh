@@ -19,7 +19,7 @@ hold() {
 # The primary's databases, quoted. A PAUSE without a name would also stop the reads, and wait for their transactions.
 databases() {
     query_primary -c "SELECT format('\"%s\"', replace(datname, '\"', '\"\"')) FROM pg_database
-        WHERE datallowconn AND datname NOT IN ('pgbouncer', current_database() || '_read') AND datname !~ '[[:cntrl:]]'"
+        WHERE datallowconn AND datname NOT IN ('pgbouncer', '${HAOP_DATABASE}_read') AND datname !~ '[[:cntrl:]]'"
 }
 
 # Fails only if PgBouncer does not answer in time.

@@ -1,11 +1,12 @@
 # --- The role of each node, and the node that gets the writes or the reads.
 
 conninfo() {  # host, port
-    printf '%s' "host=$1 port=$2 user=haop_pooler passfile=$(quoted "$state/passfile") dbname=$HAOP_DATABASE" \
+    printf '%s' "host=$1 port=$2 user=haop_pooler passfile=$(quoted "$state/passfile")" \
         " application_name=pooler connect_timeout=2$(auth_options)"
 }
 
-query() { timeout 10 "$(find_psql)" -XAtqw -v ON_ERROR_STOP=1 -d "$@" 2>/dev/null; }  # connection string, arguments of psql
+psql_runner='timeout 10' fallback_database=${HAOP_DATABASE:-}  # an earlier release has the pooler's function there
+query() { maintenance_psql "$@" -v ON_ERROR_STOP=1 2>/dev/null; }  # connection string, arguments of psql
 
 primary_address() { cat "$state"/primary-* 2>/dev/null | sed 's/host=//; s/port=//; q'; }  # host and port; nothing without a primary
 
@@ -14,25 +15,30 @@ query_primary() { place=$(primary_address) && [ "$place" ] && query "$(conninfo 
 # Prints a node's role: the timeline of a primary, "standby" while it receives WAL, else "alone". The query returns when
 # the recovery state changes, or after 5 s, so that a hung server causes a timeout. Each COMMIT releases the snapshot,
 # which would block vacuum. A primary changes its role only by a restart, which ends the session.
+# After the role it prints the session's database, and whether a primary has locked_databases, which also end the wait.
 await_role() {  # connection string; whether it was in recovery
-    if [ "$2" = false ]; then rounds=1 pause=5; else rounds=100 pause=0.05; fi
-    query "$1" -c "DO \$\$BEGIN FOR i IN 1..$rounds LOOP
-        EXIT WHEN pg_is_in_recovery() IS DISTINCT FROM $2; PERFORM pg_sleep($pause); COMMIT; END LOOP; END\$\$" \
+    if [ "$2" = false ]; then rounds=5 pause=1 has_lock="EXISTS ($locked_databases)"; else rounds=100 pause=0.05 has_lock=false; fi
+    query "$1" -F ' ' -c "DO \$\$BEGIN FOR i IN 1..$rounds LOOP
+        EXIT WHEN pg_is_in_recovery() IS DISTINCT FROM $2; PERFORM pg_sleep($pause); COMMIT; EXIT WHEN $has_lock; END LOOP; END\$\$" \
         -c "SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8)
-            WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby' ELSE 'alone' END"
+            WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby' ELSE 'alone' END, current_database(), $has_lock"
 }
 
 watch_node() {  # host, port
     node=$(conninfo "$1" "$2")
-    was=NULL answer=
+    was=NULL answer='' database=
     while script_is_running; do
-        before=$answer
-        answer=$(await_role "$node" "$was") || answer=
+        before=$answer former_database=$database
+        report=$(await_role "$node" "$was") || report=
+        answer=${report%% *} database=${report#* }
+        database=${database% *}
+        if [ "${report##* }" = t ]; then close_idle_servers || true; fi
+        if [ "$database" != "$former_database" ]; then was=NULL; fi  # write the routes again
         case $answer in
             standby) was=true; add_standby "$1" "$2" || true ;;
             # Every standby loses its WAL receiver just before its promotion: keep its readers, and query again at once.
             alone) was=true; if [ "$before" = alone ]; then remove_standby "$1" "$2"; fi ;;
-            ?*) if { [ "$was" = false ] && ! writes_go_to_standby; } || route_writes "$1" "$2" "$answer"; then was=false; else sleep 1; fi ;;
+            ?*) if { [ "$was" = false ] && ! writes_go_to_standby; } || route_writes "$1" "$2" "$answer" "$database"; then was=false; else sleep 1; fi ;;
             *) was=NULL; rm -f "$state/primary-$1-$2"; remove_standby "$1" "$2"; sleep 1 ;;
         esac
     done
@@ -44,11 +50,12 @@ writes_go_to_standby() {
     cat "$state"/standby-* 2>/dev/null | grep -qxF "$led"
 }
 
-route_writes() {  # host, port, timeline; ignores a former primary on an older timeline; fails if it must be retried
+route_writes() {  # host, port, timeline, database of auth_query; ignores a former primary on an older timeline; fails if it must be retried
     if [ "$((0x$3))" -lt "$((0x$(cat "$state/timeline" 2>/dev/null || echo 0)))" ] && ! writes_go_to_standby; then return; fi
     rm -f "$state"/primary-* "$state/standby-$1-$2"
     echo "$3" >"$state/timeline" || return 1
-    printf '%s\n' "$HAOP_DATABASE = host=$1 port=$2$lookup" "* = host=$1 port=$2$lookup" >"$state/writes.new" &&
+    printf '%s\n' "$HAOP_DATABASE = host=$1 port=$2$lookup" "* = host=$1 port=$2$lookup" \
+        "haop_maintenance = host=$1 port=$2 dbname=$4" >"$state/writes.new" &&
         mv "$state/writes.new" "$state/writes" || return 1
     log_line LOG "send clients to $1:$2"
     reload

@@ -655,7 +655,7 @@ def test_events_are_the_audit_trail(haop: Haop, folder: Path, shop: Cluster) -> 
 @pytest.mark.core
 def test_replication_role_can_only_replicate(shop: Cluster) -> None:
     own, primary = shop.secrets, support.primary_of(shop)
-    for database in ("postgres", "template1", "shop"):
+    for database in ("postgres", "template1", "shop", "haop_maintenance"):
         with pytest.raises(psycopg.OperationalError, match="permission denied for database"):
             connect_as(shop, primary, own.replication_user, own.replication_password, database)
     rights = "rolsuper, rolcreaterole, rolcreatedb, rolbypassrls, rolreplication"
@@ -673,7 +673,7 @@ def test_rewind_role_can_execute_only_pg_rewind_functions(shop: Cluster) -> None
         "pg_read_binary_file(text)",
         "pg_read_binary_file(text, bigint, bigint, boolean)",
     )
-    with connect_as(shop, primary, own.rewind_user, own.rewind_password) as link:
+    with connect_as(shop, primary, own.rewind_user, own.rewind_password, "haop_maintenance") as link:
         for function in functions:
             question = "SELECT has_function_privilege(%s, 'EXECUTE')"
             assert link.execute(question, [function]).fetchone() == (True,)

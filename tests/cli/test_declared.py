@@ -33,6 +33,7 @@ def project(folder: Path, config: str, env: str = PASSWORDS) -> Path:
     [
         (WIKI + WIKI, "databases[1].name: the database 'wiki' is declared twice"),
         (WIKI.replace('name = "wiki"', 'name = "shop"'), "declared twice"),
+        (WIKI.replace('name = "wiki"', 'name = "haop_maintenance"'), "haop's own database"),
         (WIKI.replace('name = "wiki"', 'name = "template1"'), "reserved by PostgreSQL"),
         (WIKI.replace('owner = "wiki"', 'owner = "postgres"'), "databases[0].owner: the role 'postgres' is reserved"),
         (WIKI.replace("citext", "a'b"), "databases[0].extensions: expected names"),

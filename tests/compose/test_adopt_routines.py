@@ -266,7 +266,7 @@ def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
         stack.compose("up", "--detach", "--wait")
         assert stack.sql("SELECT seed, to_regclass('orders'), to_regrole('clerk') FROM seeds") == "7||clerk"
         assert stack.sql("SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE datallowconn") == (
-            "postgres reports shop template1"
+            "haop_maintenance postgres reports shop template1"
         )
         assert stack.compose("exec", "-T", "app", "psql", "-d", "postgres", "-Atc", "SELECT to_regclass('stray')") == ""
         assert "data-kept" not in findings(haop)

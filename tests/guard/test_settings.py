@@ -53,9 +53,9 @@ def hostile(runtime: str) -> Iterator[Cluster]:
                 for name, value in rules.items():
                     setting = f"{name} {'TO' if name == 'search_path' else '='} {value}"
                     statements.append(
-                        f"ALTER ROLE {role} SET {setting}; ALTER ROLE {role} IN DATABASE postgres SET {setting}"
+                        f"ALTER ROLE {role} SET {setting}; ALTER ROLE {role} IN DATABASE haop_maintenance SET {setting}"
                     )
-            support.sql(cluster, "db1", "; ".join(statements))
+            support.sql(cluster, "db1", "; ".join(statements), database="haop_maintenance")
             yield cluster
 
 

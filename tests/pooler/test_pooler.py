@@ -212,5 +212,5 @@ def test_pooler_rejects_superuser_and_hides_credentials(shop: Cluster) -> None:
     admin = shop.accounts.admin
     with pytest.raises(psycopg.OperationalError):
         psycopg.connect(make_conninfo(pooler_dsn(shop), user=admin.user, password=admin.password))
-    with connect(pooler_dsn(shop)) as link, pytest.raises(psycopg.errors.InsufficientPrivilege):
-        link.execute("SELECT * FROM haop_pooler.credentials('shop')")
+    allowed = "SELECT has_function_privilege('shop', 'haop_pooler.credentials(text)', 'EXECUTE')"
+    assert support.sql(shop, support.primary_of(shop), allowed, database="haop_maintenance") == [(False,)]

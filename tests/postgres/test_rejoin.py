@@ -79,7 +79,7 @@ def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None
     old, new = diverged_and_fenced(shop)
     grant = "EXECUTE ON FUNCTION pg_read_binary_file(text, bigint, bigint, boolean)"
     role = support.sql(shop, new, "SELECT rolname FROM pg_roles WHERE rolname LIKE '%rewind%'")[0][0]
-    support.sql(shop, new, f"REVOKE {grant} FROM {role}")
+    support.sql(shop, new, f"REVOKE {grant} FROM {role}", database="haop_maintenance")
     with pytest.raises(HaopError) as refusal:
         rejoin.rejoin(shop, old, ignore_event)
     # Docker may deliver the last log line, which has the same advice, slightly later.
@@ -100,7 +100,7 @@ def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None
     assert "shut down" in support.run_shell_on_node(shop, old, 'pg_controldata -D "$PGDATA"'), (
         "it has recovered, and no more"
     )
-    support.sql(shop, new, f"GRANT {grant} TO {role}")
+    support.sql(shop, new, f"GRANT {grant} TO {role}", database="haop_maintenance")
     assert start_rejoin(support.streaming(shop), old, rebuild=True) == f"started to clone {new}"
     shop.engine.await_streaming(frozenset({old}), 120)
 

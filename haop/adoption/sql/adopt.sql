@@ -22,7 +22,7 @@ SELECT json_build_object(
             'name', datname, 'owner', pg_get_userbyid(datdba),
             'collation_matches', datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid))
             ORDER BY datname)
-        FROM pg_database WHERE datname NOT IN ('template0', 'template1')),
+        FROM pg_database WHERE datname NOT IN ('template0', 'template1', 'haop_maintenance')),
     'roles', (SELECT json_agg(json_build_object(
             'name', rolname, 'login', rolcanlogin, 'superuser', rolsuper, 'verifier', rolpassword) ORDER BY rolname)
         FROM pg_authid WHERE rolname !~ '^pg_'),

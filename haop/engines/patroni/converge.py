@@ -79,6 +79,7 @@ class Converging:
             self.set_up()
         started = (*started, *leader_election.started, *self.start(Kind.NODE))
         self.verify()
+        primary_setup.end_fallback_sessions(nodes)
         return f"started {', '.join(dict.fromkeys(started))}" if started else "everything was running"
 
     def start_etcd(self) -> tuple[str, ...]:
@@ -194,8 +195,7 @@ class Converging:
         """Set up roles, passwords and Patroni's dynamic configuration; then reload every Patroni."""
         nodes = self._nodes
         primary = primary_setup.primary_of(nodes)
-        with primary_setup.connect_to_primary(nodes, primary) as connection:
-            connection.execute("SET synchronous_commit = local")  # the synchronous standbys may not be running yet
+        with primary_setup.maintenance_session(nodes, primary) as connection:
             primary_setup.make_roles(nodes, connection)
             primary_setup.set_passwords(nodes, connection)
         primary_setup.make_database(nodes)

@@ -90,4 +90,4 @@ def _record_settings(nodes: PatroniNodes) -> str:
     """
     settings = {"config_file": "/dev/null", **dynamic(nodes.spec)["postgresql"]["parameters"]}
     options = shlex.join(f"--{name}={value}" for name, value in settings.items())
-    return f'postgres --single -D "$PGDATA" {options} template1 </dev/null >/dev/null 2>&1 || true'
+    return f'postgres --single -D "$PGDATA" {options} template0 </dev/null >/dev/null 2>&1 || true'

@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from haop import features
+from haop.agent import maintenance
 from haop.etcd import https
 from haop.model import admission, authentication
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
@@ -157,7 +158,8 @@ def _node(
         reaps=True,
         stop_signal="SIGTERM",
         stop_grace="2m",
-        environment={"PGDATA": layout(spec.postgres).data, **scripts},
+        # Patroni reads its database only at the start: the variable makes `haop up` restart a node that has another.
+        environment={"PGDATA": layout(spec.postgres).data, "HAOP_SESSIONS_IN": maintenance.DATABASE, **scripts},
         devices={spec.hosts.watchdog: WATCHDOG} if spec.hosts.watchdog else {},
     )
 
@@ -316,6 +318,7 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
     return {
         "listen": f"{host.listen_address}:{node.port}",
         "connect_address": f"{host.address}:{node.port}",
+        "database": maintenance.DATABASE,
         "data_dir": layout(spec.postgres).data,
         "bin_dir": _programs(spec),
         "bin_name": {"initdb": str(_FILES / "initdb.sh")},
@@ -356,7 +359,8 @@ def _endpoint_access(spec: ClusterSpec, secrets: Secrets) -> Iterator[str]:
         yield "hostnossl all " + ",".join(f'"{user}"' for user in own) + " all reject"
         yield "hostnossl all all samehost scram-sha-256"
     if spec.guest:  # it asks each node for its role, from a network that only Docker knows
-        yield f'hostssl postgres "{secrets.monitor_user}" all scram-sha-256 clientcert=verify-ca'
+        databases = f"{maintenance.DATABASE},{maintenance.FALLBACK}"
+        yield f'hostssl {databases} "{secrets.monitor_user}" all scram-sha-256 clientcert=verify-ca'
 
 
 def _endpoint_names(spec: ClusterSpec) -> list[str]:

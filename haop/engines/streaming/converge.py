@@ -107,6 +107,7 @@ def converge(members: Members, services: Mapping[str, Service], progress: Progre
         plan = _survey(members)
         converging.begin(plan)
     converging.complete(plan)
+    primary_setup.end_fallback_sessions(members)
     return plan
 
 
@@ -173,8 +174,7 @@ class _Converging:
     def set_up_primary(self) -> None:
         """Create what is missing: roles and the slots of the other nodes; set changed passwords."""
         primary = primary_setup.primary_of(self.members)
-        with primary_setup.connect_to_primary(self.members, primary) as connection:
-            connection.execute("SET synchronous_commit = local")
+        with primary_setup.maintenance_session(self.members, primary) as connection:
             primary_setup.make_roles(self.members, connection)
             replication.ensure_slots(
                 connection, [node.slot for node in self.members.spec.nodes if node.name != primary]
@@ -379,6 +379,6 @@ def _converge_passwords(members: Members, primary: BoundedConnection) -> None:
     members.runtime.refresh([node.name for node in members.spec.nodes])
     for standby in members.observe().standbys:
         with connected(standby.endpoint, members.accounts.admin) as connection:
-            if upstream := with_user(replication.upstream(connection), secrets.replication_user):
+            if upstream := with_user(replication.upstream(connection), secrets.replication_user, primary.info.dbname):
                 replication.follow(connection, upstream, members.spec.node(standby.name).slot)
     primary_setup.remember(members.project, secrets)

@@ -74,6 +74,8 @@ class Table:
         taken = {"owner": {"public", "none"}, "name": {"template0", "template1"}}
         if self.path == "database" and (value in taken[name] or (name == "owner" and value.startswith("pg_"))):
             raise SpecError(self.key(name), f"'{value}' is reserved by PostgreSQL; choose another name")
+        if value == "haop_maintenance" and self.path.startswith("database"):
+            raise SpecError(self.key(name), f"'{value}' is haop's own database; choose another name")
         return value
 
     def text(self, name: str, default: str | None) -> str | None:

@@ -5,6 +5,6 @@ BEGIN
         CREATE ROLE haop_exporter LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOBYPASSRLS NOREPLICATION CONNECTION LIMIT 5;
         GRANT pg_monitor TO haop_exporter;
     END IF;
-    GRANT CONNECT ON DATABASE postgres TO haop_exporter;
+    GRANT CONNECT ON DATABASE haop_maintenance TO haop_exporter;
 END
 $$

@@ -1,8 +1,10 @@
 -- Creates the cluster's missing roles; safe to run again. PostgreSQL 15 and newer; needs a superuser.
+-- It runs in the database haop_maintenance, and opens that to haop's roles: a grant on a function holds in one database.
 -- Names and SCRAM verifiers come from settings of this session: SELECT set_config('haop.owner', 'shop', false), ...
 DO $$
 DECLARE
     role record;
+    initial name;
     missing boolean := false;
 BEGIN
     FOR role IN
@@ -12,7 +14,7 @@ BEGIN
             attributes
         FROM (VALUES
             ('owner', 'NOREPLICATION'),
-            ('replication', 'REPLICATION'),   -- can only replicate; owns nothing and has no grants
+            ('replication', 'REPLICATION'),   -- can only replicate; owns nothing
             ('rewind', 'NOREPLICATION'),
             ('monitor', 'NOREPLICATION')
         ) AS wanted (purpose, attributes)
@@ -32,7 +34,7 @@ BEGIN
         EXECUTE format('ALTER ROLE %I SET log_statement = none', current_setting('haop.monitor'));
         EXECUTE format('ALTER ROLE %I SET log_min_duration_statement = -1', current_setting('haop.monitor'));
     END IF;
-    IF NOT missing THEN
+    IF NOT missing AND (SELECT datconnlimit = -1 AND datistemplate FROM pg_database WHERE datname = 'haop_maintenance') THEN
         RETURN;
     END IF;
     -- The privileges that pg_rewind needs on its source (its documentation, "Notes"); up to version 15 also a
@@ -43,11 +45,23 @@ BEGIN
         current_setting('haop.rewind'));
     EXECUTE format('GRANT pg_checkpoint TO %I', current_setting('haop.rewind'));
     EXECUTE format('GRANT pg_monitor TO %I', current_setting('haop.monitor'));
-    -- The replication role can only replicate: it cannot connect to a database. An adopted application may have to.
-    IF current_setting('haop.adopted', true) IS DISTINCT FROM 'on' THEN
-        REVOKE CONNECT ON DATABASE postgres, template1 FROM PUBLIC;
-    END IF;
-    EXECUTE format('GRANT CONNECT ON DATABASE postgres TO %I, %I',
+    FOR initial IN SELECT datname FROM pg_database WHERE missing AND datname IN ('postgres', 'template1') LOOP
+        -- The replication role can only replicate: it cannot connect to a database. An adopted application may have to.
+        IF current_setting('haop.adopted', true) IS DISTINCT FROM 'on' THEN
+            EXECUTE format('REVOKE CONNECT ON DATABASE %I FROM PUBLIC', initial);
+        END IF;
+        IF initial = 'postgres' THEN  -- the default of monitoring tools
+            EXECUTE format('GRANT CONNECT ON DATABASE postgres TO %I', current_setting('haop.monitor'));
+        END IF;
+    END LOOP;
+
+    REVOKE ALL ON DATABASE haop_maintenance FROM PUBLIC;
+    EXECUTE format('GRANT CONNECT ON DATABASE haop_maintenance TO %I, %I',
         current_setting('haop.rewind'), current_setting('haop.monitor'));
+    -- The script of pg_dumpall --clean drops each role that has no grant left. Without CONNECT this one allows nothing.
+    FOR role IN SELECT rolname FROM pg_roles WHERE rolname IN (current_setting('haop.replication'), 'postgres', 'haop_admin') LOOP
+        EXECUTE format('GRANT TEMPORARY ON DATABASE haop_maintenance TO %I', role.rolname);
+    END LOOP;
+    ALTER DATABASE haop_maintenance IS_TEMPLATE true CONNECTION LIMIT -1;
 END
 $$

@@ -8,7 +8,7 @@ printf "include '%s'\n" "$side/postgresql.conf" "$HAOP_STACK/postgresql.conf" >"
 echo "synchronous_standby_names = ''" >>"$work/postgresql.conf"  # there are no standbys yet
 printf 'local all all trust\n' >"$work/pg_hba.conf"
 start_server
-if ! { roles_sql; cat "$HAOP_STACK/roles.sql"; database_sql; } | superuser_psql -o /dev/null; then
+if ! { maintenance_sql; roles_sql; cat "$HAOP_STACK/roles.sql"; database_sql; } | superuser_psql -o /dev/null; then
     refuse "cannot create the roles and the database"
 fi
 set -- "$scripts"/*

@@ -12,6 +12,8 @@ password_of() {  # role: the text after the fourth colon in the password file, u
         sed 's/\\\(.\)/\1/g'
 }
 
+maintenance_sql() { printf '%s\n' 'CREATE DATABASE haop_maintenance TEMPLATE template0;' '\connect haop_maintenance'; }
+
 roles_sql() {
     printf "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;\n"
     printf "SET log_error_verbosity = 'terse';\n"  # no CONTEXT: it would show the statement with the password

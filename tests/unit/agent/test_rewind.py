@@ -32,8 +32,8 @@ class FakeNode:
         config.write_text(json.dumps({"postgresql": {"bin_dir": str(folder), "data_dir": str(self.data)}}))
         monkeypatch.setattr(rewind, "PATRONI_CONFIG", config)
 
-    def run(self, script, arguments):
-        for name, text in {"pg_rewind": script, "psql": f"echo {SEGMENTS[2]}"}.items():
+    def run(self, script, arguments, psql=f"echo {SEGMENTS[2]}"):
+        for name, text in {"pg_rewind": script, "psql": psql}.items():
             (self.folder / name).write_text(f'#!/bin/sh\nprintf "%s\\n" "$@" >"$0.arguments"\n{text}\n')
             (self.folder / name).chmod(0o755)
         self.monkeypatch.setattr(sys, "argv", ["rewind.py", *arguments])
@@ -80,3 +80,11 @@ def test_failed_rewind_restores_nothing(node):
     assert node.run(f"{REWIND}exit 1", node.arguments) == 1
     assert node.wal() == {}
     assert not (node.folder / "data.wal").exists()
+
+
+def test_source_without_the_maintenance_database_is_read_in_postgres(node):
+    assert (
+        node.run("", node.arguments, psql='case "$*" in *dbname=postgres) echo archive_status ;; *) exit 2 ;; esac')
+        == 0
+    )
+    assert node.arguments_of("pg_rewind")[-2:] == ["--source-server", "host=db2 user=rewind dbname=postgres"]

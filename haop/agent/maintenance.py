@@ -1,0 +1,26 @@
+"""The database of haop's own sessions. In any other, a session would prevent its drop, rename and use as a template.
+
+Data of an earlier release lack it until `haop up` has run on them; until then the sessions use the database postgres.
+`maintenance_psql` in templates/common/lib.sh does the same for the scripts.
+"""
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import psycopg
+
+DATABASE, FALLBACK = "haop_maintenance", "postgres"
+
+T = TypeVar("T")
+
+
+def connect(driver: Callable[..., T], /, *arguments: Any, **parameters: Any) -> T:
+    """Call the driver's `connect`; once more with `FALLBACK`, if the server may lack `DATABASE`."""
+    try:
+        return driver(*arguments, **parameters)
+    except psycopg.OperationalError as error:
+        # libpq has no SQLSTATE for a login. A server looks for the database after the password, so one that is down,
+        # silent, full or starting gets no second attempt.
+        if parameters.get("dbname") != DATABASE or not (error.pgconn and error.pgconn.used_password):
+            raise
+    return driver(*arguments, **{**parameters, "dbname": FALLBACK})

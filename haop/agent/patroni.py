@@ -1,0 +1,14 @@
+"""Runs Patroni, whose `postgresql.database` is `maintenance.DATABASE`, also on data that lack that database."""
+
+from functools import partial
+from importlib import import_module
+from typing import Any
+
+from haop.agent import maintenance
+
+
+def main() -> None:
+    """Patroni opens every session through this one function. Only the image has its package, in a pinned version."""
+    driver: Any = import_module("patroni.psycopg")
+    driver.connect = partial(maintenance.connect, driver.connect)
+    import_module("patroni.__main__").main()
