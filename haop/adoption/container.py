@@ -228,8 +228,8 @@ class OldContainerClient:
         self._sql(old, script[0], {**script[1], **_OPTIONS})
 
     def drop_roles(self, old: OldContainer, own_names: Sequence[str], superuser: str | None) -> None:
-        """Drop haop's roles and the superuser that haop created. A role with objects in another database stays."""
-        lines = ["\\connect postgres", "\\set ON_ERROR_STOP off"]
+        """Drop haop's database, roles and the superuser it created. A role with objects in another database stays."""
+        lines = [query("adoption/drop_maintenance"), "\\set ON_ERROR_STOP off"]
         for number in range(len(own_names)):
             lines += [
                 f"\\getenv role HAOP_ROLE_{number}",

@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from haop.agent import maintenance
 from haop.cluster import Cluster
 from haop.engines.nodes import observe_after_stall
 from haop.errors import BadConfiguration, ConnectionFailed, DeadlineExceeded, HaopError, Refused
@@ -61,7 +62,7 @@ def converge(cluster: Cluster, progress: Progress) -> None:
         raise no_primary_error(observed, "there is no longer a primary", "haop status")
     primary = observed.primary.endpoint
     with progress.step(f"set up the roles, databases and extensions of {CONFIG}"):
-        with _session(cluster, primary, "postgres") as link:
+        with _session(cluster, primary, maintenance.DATABASE) as link:
             _set_passwords(cluster, link)
             _require_owners(spec, link)
             _require_extensions(spec, link)
@@ -167,7 +168,7 @@ def _create_extensions(cluster: Cluster, primary: Endpoint, database: DatabaseSp
 
 def _await_replay(cluster: Cluster, primary: Endpoint, observed: ClusterStatus) -> None:
     """So that the standbys have it all when `haop up` ends. The status reports one that is behind."""
-    with _session(cluster, primary, "postgres") as link:
+    with _session(cluster, primary, maintenance.DATABASE) as link:
         token = replication.write_token(link, "haop up")
 
     def has_replayed(standby: Endpoint) -> bool:

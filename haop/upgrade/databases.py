@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 import psycopg
 
+from haop.agent import maintenance
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, NoPrimary, Refused
 from haop.model.settings import OF_RESULTS
@@ -130,7 +131,7 @@ def examine(cluster: Cluster) -> Source:
     return Source(**values, extensions=extensions, collations=collations, unlogged=unlogged)
 
 
-def primary(cluster: Cluster, database: str = "postgres") -> AbstractContextManager[BoundedConnection]:
+def primary(cluster: Cluster, database: str = maintenance.DATABASE) -> AbstractContextManager[BoundedConnection]:
     """A superuser's session on the primary.
 
     Raises:

@@ -7,11 +7,11 @@ from haop.docker.engine import run_inside, translate_errors
 from haop.errors import HaopError
 
 _EXEC_SECONDS = 10
-# psql exits with 2 if it gets no session. A server that only refuses this login, or has no free connection, works.
+# psql exits with 2 if it gets no session. A server that only lacks the database, or a free connection, works.
 # In Debian's images PATH leads to slow wrappers in Perl.
 _SCRIPT = """
 PATH=/usr/lib/postgresql/${PG_MAJOR:-}/bin:$PATH
-server="host=$1 hostaddr=$2 port=5432 dbname=postgres user=$HAOP_MONITOR_USER application_name=health
+server="host=$1 hostaddr=$2 port=5432 dbname=haop_maintenance user=$HAOP_MONITOR_USER application_name=health
     sslmode=verify-full sslrootcert=$HAOP_SECRETS/ca.crt"
 if timeout 2 psql -Xqw -d "$server passfile=$HAOP_SECRETS/passfile" -c '' ||
     { [ "$?" = 2 ] && pg_isready -q -t 2 -d "$server"; }; then echo yes; else echo no; fi
