@@ -11,6 +11,7 @@ from haop.guard import feature
 from haop.model.service import State
 from haop.monitoring.alerts import alert_of
 from haop.operations import status
+from haop.operations.up import up
 from haop.project import claims, guard_hold, locks
 from tests import failure_points, support, terminal
 from tests.guard.conftest import await_healthy, await_primary, await_watching
@@ -85,6 +86,7 @@ def test_up_goes_on_after_a_failover_if_its_restart_is_declined(shop):
         assert '"restart-needed"' in answered(shop, "up --json", answer, code=0)
     finally:
         config.write_text(before)
+        up(shop, support.Quiet(), lambda _: True)  # the killed node has started with that setting
 
 
 def test_node_that_up_removes_is_not_promoted(shop):

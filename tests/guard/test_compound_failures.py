@@ -144,8 +144,10 @@ def test_out_of_memory_container_triggers_failover(shop: Cluster) -> None:
     assert Problem.OUT_OF_MEMORY in events(shop, "guard failover")[-1]
 
 
-def test_restart_aborts_on_primary_loss_so_guard_can_act(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The restarted standby has no primary to stream from, and the guard does not fail over while a command runs."""
+def test_restart_that_loses_the_primary_ends_and_starts_it_again(
+    shop: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The restarted standby has no primary to stream from, and the guard is held."""
     old, standby, start = support.primary_of(shop), support.standby_of(shop), shop.runtime.start
 
     def start_alone(service: Service) -> None:
@@ -153,6 +155,7 @@ def test_restart_aborts_on_primary_loss_so_guard_can_act(shop: Cluster, monkeypa
         start(service)
 
     monkeypatch.setattr(shop.runtime, "start", start_alone)
-    with guard_hold.hold(shop.project, "restart"), pytest.raises(NoPrimary, match="no primary answers"):
-        restart.restart_node(shop, standby, Quiet())
-    wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the guard to fail over")
+    with guard_hold.hold(shop.project, "restart"):
+        with pytest.raises(NoPrimary, match="no primary answers"):
+            restart.restart_node(shop, standby, Quiet())
+        assert support.primary_of(shop) == old

@@ -97,6 +97,15 @@ SITUATIONS = [
         DEGRADED,
         "error refuses-haop db1",
     ),
+    row(
+        "a firewall hides both nodes from haop",
+        cluster(
+            unreachable("db1", "no answer", kind=NoAnswer.BLOCKED, has_primary_data=True),
+            unreachable("db2", "no answer", kind=NoAnswer.BLOCKED),
+        ),
+        DEGRADED,
+        "error port-blocked",
+    ),
     # The standby answers, but does not follow, or not closely.
     row(
         "standby does not connect",
