@@ -24,7 +24,11 @@ def has_moved(lines: Override, root: Path) -> bool:
 def require_in_place(lines: Override, root: Path) -> None:
     """Raise `Refused` if the application's folder has moved: Compose may take it for another project."""
     if Path(lines.project.folder).resolve() != root.parent:
-        hint = "follow it: haop up" if has_moved(lines, root) else "run it there, or give the folder its former name"
+        hint = (
+            "follow it: haop up"
+            if has_moved(lines, root)
+            else "run it there, or give the folder its former name; for a separate cluster, there: haop copy FOLDER"
+        )
         raise Refused(f"the Compose project was adopted in {lines.project.folder}", hint=hint)
 
 

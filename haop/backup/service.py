@@ -12,8 +12,8 @@ from haop.backup.config import Archive, Offsite, archives
 from haop.backup.repository import Lineage, Repository
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.model.health import SILENT_HOST
-from haop.model.service import Service, State
+from haop.model.health import SILENT_HOST, not_mounted
+from haop.model.service import Problem, Service, State
 from haop.operations import render
 from haop.system.progress import NO_PROGRESS
 
@@ -55,6 +55,7 @@ class BackupService:
                 if states[name] is State.RUNNING or (not running and states[name] is not State.UNKNOWN)
             ]
             if running and not names:
+                _require_mounted(cluster, Archive.name)
                 hint = SILENT_HOST if {*states.values()} == {State.UNKNOWN} else "haop up; if it ends again: haop logs"
                 raise Refused("the backup service is not running", hint=hint)
         services = cluster.services()
@@ -132,9 +133,10 @@ class BackupService:
 @contextmanager
 def started(cluster: Cluster, name: str) -> Iterator[None]:
     """Run one of the two services during the block, even if the cluster is down; then restore its state."""
-    if cluster.runtime.state(name).state is State.RUNNING:
+    if (before := cluster.runtime.state(name)).state is State.RUNNING:
         yield
         return
+    _require_mounted(cluster, name)
     _refuse_move(cluster, name)
     render.write(cluster.project, cluster.stack())
     service = cluster.services()[name]
@@ -143,7 +145,15 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     try:
         yield
     finally:
-        cluster.runtime.stop(name)
+        if not (before.has_failed or before.is_restarting):  # after a stop it would not return by itself
+            cluster.runtime.stop(name)
+
+
+def _require_mounted(cluster: Cluster, name: str) -> None:
+    archive = archives(cluster.project.spec.sidecars).get(name)
+    if archive and cluster.runtime.state(name).problem is Problem.NOT_MOUNTED:
+        finding = not_mounted(cluster.project.spec, name, archive.repository)
+        raise Refused(finding.message, hint=finding.hint)
 
 
 def _refuse_move(cluster: Cluster, name: str) -> None:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from haop.backup.config import Archive
@@ -50,8 +51,8 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
     if own and own != project.root and (destroys or _start_destroys(cluster, own, command, parameters)):
         raise Refused(
             f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
-            hint="for a separate cluster, run in that folder: haop copy FOLDER; if this folder has replaced that one, "
-            "as the new release of a deployment does: haop join --take-over",
+            hint=f"for a cluster with data of its own: haop -C {quote(str(own))} copy FOLDER (see haop copy --help). "
+            "Only if this folder is the original's next release, and may delete its data: haop join --take-over",
         )
     if own and not any(parameters.get(name) for name in _HARMLESS_WITH):
         with suppress(OSError, Damaged):  # the command may be about to free a full disk

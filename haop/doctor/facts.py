@@ -122,6 +122,8 @@ class Facts:
         """A gap if there is no single primary that answers."""
         if isinstance(self.assessment, Gap):
             yield self.assessment
+        elif self.assessment.status.refusing_primary:
+            yield Gap("the primary is running, but haop cannot query it")
         elif not self.primary:
             yield Gap("there is no primary, or more than one")
         elif isinstance(server := self.servers[self.primary.name], Gap):

@@ -82,6 +82,8 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
 def _unobserved(facts: Facts) -> Iterator[Obstacle]:
     if isinstance(facts.assessment, Gap):
         yield f"the cluster cannot be examined: {facts.assessment.why}", "haop status"
+    elif facts.assessment.status.blocked and not facts.primary:
+        yield "haop cannot reach the ports of the running nodes", "haop explain port-blocked"
     elif not any(facts.assessment.status.reachable):
         yield "no node is running", "haop up"
 

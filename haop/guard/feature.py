@@ -13,6 +13,7 @@ from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
 from haop.project import guard_hold
 from haop.project.placement import NotPlaced, Placement
+from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 
@@ -62,7 +63,9 @@ class GuardFeature(Feature):
         return _not_a_service(cluster)
 
     def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-        """Say so if no node answers because somebody has stopped them."""
+        """Say so if there is no primary because of a command, or because somebody has stopped the nodes."""
+        if held := next((each for each in findings if each.code == "guard-held"), None):  # `haop up` would be refused
+            return [replace(each, hint=held.hint) if each.code == "no-primary" else each for each in findings]
         pause = guard_hold.paused(cluster.project)
         if any(status.reachable) or not (pause and pause.why in {guard_hold.DOWN, guard_hold.STOPPED}):
             return findings
@@ -175,11 +178,13 @@ def _held(cluster: Cluster) -> Iterator[Finding]:
     if not guard_hold.will_act(cluster.project):  # that has a finding of its own
         return
     since, now = datetime.fromisoformat(holder.since), SYSTEM_CLOCK.now()
-    if (now - since).total_seconds() > _HELD_SECONDS:
+    is_suspended = pids.is_stopped(holder.pid)
+    if is_suspended or (now - since).total_seconds() > _HELD_SECONDS:
+        if_slow = f"wait if its terminal shows progress; if it hangs: kill -9 {holder.pid}, then: haop up"
         yield Finding(
             code="guard-held",
             severity=Severity.WARNING,
             message=f"no automatic failover: `haop {holder.command}` (process {holder.pid}, started by {holder.actor}) "
             f"has held the guard for {elapsed(since, now)}",
-            hint=f"look at its terminal; if it is suspended or hangs: kill -9 {holder.pid}, then: haop up",
+            hint=holder.way_out if is_suspended else if_slow,
         )

@@ -468,7 +468,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
         if spec.sidecars[name].is_guard:  # it has findings of its own
             continue
         if name in unmounted and (wal := spec.sidecars[name].wal):
-            yield _not_mounted(spec, name, str(wal.parent))
+            yield not_mounted(spec, name, str(wal.parent))
         elif name in unmounted and any(spec.sidecars[each].wal for each in unmounted):
             continue  # the offsite copy needs the same folder
         elif service.state is not State.RUNNING:
@@ -493,7 +493,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             )
 
 
-def _not_mounted(spec: ClusterSpec, name: str, folder: str) -> Finding:
+def not_mounted(spec: ClusterSpec, name: str, folder: str) -> Finding:
     then = f"{name} then starts by itself" if spec.hosts or spec.guard.enabled else "then: haop up"
     return Finding(
         code="addon-down",

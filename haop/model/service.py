@@ -136,6 +136,7 @@ class ServiceState:
     put_back: bool = False  # it is fenced, because its owner has put other files into its adopted volume
     problem: Problem | None = None  # `remark` has the details
     has_failed: bool = False  # it was not stopped on purpose, and the runtime will not start it again
+    is_restarting: bool = False  # the runtime will, after a pause
 
 
 @dataclass(frozen=True, slots=True)

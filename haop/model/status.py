@@ -275,7 +275,7 @@ def blockage(nodes: Sequence[Unreachable]) -> str:
     """The message for running servers whose published ports haop cannot reach."""
     names, ports = " and ".join(node.name for node in nodes), ", ".join(str(node.endpoint) for node in nodes)
     verb = "it is" if len(nodes) == 1 else "they are"
-    return f"haop cannot see {names}: {verb} running, but not reachable at {ports} ({nodes[0].reason})"
+    return f"haop cannot see {names}: {verb} running, but not reachable at {ports}"
 
 
 def remedy(node: Unreachable) -> str:
@@ -284,8 +284,8 @@ def remedy(node: Unreachable) -> str:
         return "start Docker, which serves these ports: sudo systemctl start docker"
     if node.kind is NoAnswer.BLOCKED:
         return (
-            "let this machine's firewall pass loopback and traffic to Docker's networks; "
-            "if a reload has removed Docker's rules: sudo systemctl restart docker"
+            "clients in containers are not affected; let this machine's firewall pass loopback and traffic to "
+            "Docker's networks: haop explain port-blocked"
         )
     if node.code == FULL:
         return f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions"

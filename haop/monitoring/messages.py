@@ -215,7 +215,7 @@ def _loss(seen: Observation, otherwise: str | None = None) -> str:
 
 def _cause(seen: Observation, since: datetime) -> str:
     """Why there is no primary, and why no standby was promoted."""
-    obstacles = {"guard-paused", "lag-prevents-failover"}
+    obstacles = {"guard-paused", "guard-held", "lag-prevents-failover"}
     nodes = [each.message for each in seen.findings if alert_of(each) is NOT_STREAMING or each.code in obstacles]
     failed = (each for each in seen.events if (each.action, each.outcome) == FAILED_FAILOVER)
     attempts = [f"the failover failed: {each.detail}" for each in failed if (since - each.at).total_seconds() < 60]

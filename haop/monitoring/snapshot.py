@@ -133,6 +133,8 @@ class Snapshot:
         if not any(finding.code == "no-primary" for finding in cached.findings):  # it may only refuse haop
             findings = tuple(finding for finding in findings if finding.code != "no-primary")
         replaced = [each for each in assess(self.spec, cached.status) if each.code not in _REFUSALS]
+        if any(each.code == "guard-held" for each in cached.findings):  # only there it has the hint that leads out
+            findings = tuple(finding for finding in findings if finding.code != "no-primary")
         if self.status.blocked:
             replaced += [each for each in cached.findings if each.code == "port-blocked"]
         return (*findings, *(each for each in cached.findings if each not in replaced and each not in findings))

@@ -80,6 +80,11 @@ class Holder:
     actor: str
     since: str  # ISO 8601, UTC
 
+    @property
+    def way_out(self) -> str:
+        """The hint for a command that is suspended, as by Ctrl-Z."""
+        return f"`haop {self.command}` is suspended; in its terminal: fg; or end it: kill -9 {self.pid}, then: haop up"
+
     @classmethod
     def of(cls, record: Mapping[str, Any] | None) -> Self | None:
         """None unless it is the record of a command."""
@@ -233,10 +238,11 @@ def _refusal(holder: Holder | None, now: datetime) -> Refused:
             "another command is already running on this cluster", hint="wait until it ends; haop status works meanwhile"
         )
     since = datetime.fromisoformat(holder.since)
+    hint = f"wait until it ends, or inspect it: ps -fp {holder.pid}; haop status and haop logs work meanwhile"
     return Refused(
         f"`haop {holder.command}` (process {holder.pid}, started by {holder.actor}) has been running on this cluster "
         f"since {since.astimezone():%H:%M:%S} ({_duration((now - since).total_seconds())})",
-        hint=f"wait until it ends, or inspect it: ps -fp {holder.pid}; haop status and haop logs work meanwhile",
+        hint=holder.way_out if pids.is_stopped(holder.pid) else hint,
     )
 
 

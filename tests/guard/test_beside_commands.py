@@ -145,6 +145,8 @@ def test_lasting_hold_is_a_finding_with_an_alert(shop, monkeypatch):
         return [each for each in status.observe(shop).findings if each.code == "guard-held"]
 
     with suspended(shop, "switchover", "before stop db") as command:
+        assert "is suspended; in its terminal: fg" in held()[0].hint
+        monkeypatch.setattr(feature.pids, "is_stopped", lambda _: False)  # as if its step were slow
         assert held() == []
         monkeypatch.setattr(feature, "_HELD_SECONDS", 0)
         (finding,) = held()

@@ -67,6 +67,7 @@ class TestSecondRoute:
             assert writes_of(sampler.snapshot().observation).text.startswith("unknown")
             refused = haop("-C", str(shop.project.root), "failover", "--yes")
             assert (refused.code, "firewall" in refused.err) == (2, True)
+            assert "haop cannot see" in haop("-C", str(shop.project.root), "up").err
         assert (support.primary_of(shop), events(shop, "guard failover")) == (primary, before)
 
     def test_primary_that_no_client_can_reach_is_replaced(self, shop):
@@ -95,13 +96,14 @@ def backup_disk_away(shop, *, leaves_mount_point):
 
 
 @pytest.mark.parametrize("leaves_mount_point", [False, True])
-def test_backups_return_with_their_disk(shop, leaves_mount_point):
+def test_backups_return_with_their_disk(shop, haop, leaves_mount_point):
     expected = [f"backup is stopped: the disk of {repository(shop)} is not mounted, or that folder is gone"]
-    service = first_process(shop, "backup")
+    service, listing = first_process(shop, "backup"), ("-C", str(shop.project.root), "backup", "list")
     with backup_disk_away(shop, leaves_mount_point=leaves_mount_point):
         service.send_signal(signal.SIGKILL)
         time.sleep(6)  # for two attempts of the guard
         wait_until(lambda: [each.message for each in problems(shop)] == expected, deadline=30, waiting_for="a finding")
+        wait_until(lambda: "is not mounted" in haop(*listing).err, deadline=30, waiting_for="a refusal with the cause")
         assert [*repository(shop).glob("*")] == []
     first = 10 * leaves_mount_point
     write(shop, first, first + 1)

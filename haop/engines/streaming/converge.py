@@ -295,6 +295,8 @@ class _Converging:
 
     def require_one_primary(self) -> None:
         observed = self.members.observe()
+        if not observed.primaries:
+            observed = blindness.observe(self.members.observe, self.runtime, self.members.role_on_disk)
         primaries = observed.primaries
         if len(primaries) != 1:
             names = " and ".join(node.name for node in primaries) or "none"

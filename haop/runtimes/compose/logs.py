@@ -30,14 +30,19 @@ def stopped_state(state: Mapping[str, Any], image: str) -> ServiceState:
     """The state of a container that does not run. Docker keeps an error only of a failed start, and then gives up."""
     has_failed = bool(state["Error"]) and not state["Restarting"]
     return ServiceState(
-        State.STOPPED, remark=exit_reason(state), image=image, problem=_problem(state), has_failed=has_failed
+        State.STOPPED,
+        remark=exit_reason(state),
+        image=image,
+        problem=_problem(state),
+        has_failed=has_failed,
+        is_restarting=state["Restarting"],
     )
 
 
 def _problem(state: Mapping[str, Any]) -> Problem | None:
     if state["OOMKilled"]:
         return Problem.OUT_OF_MEMORY
-    if state["ExitCode"] == _NOT_MOUNTED or _NO_SOURCE.search(state["Error"]):
+    if (state["Restarting"] and state["ExitCode"] == _NOT_MOUNTED) or _NO_SOURCE.search(state["Error"]):
         return Problem.NOT_MOUNTED
     return None
 
