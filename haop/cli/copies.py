@@ -51,7 +51,7 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
     if own and own != project.root and (destroys or _start_destroys(cluster, own, command, parameters)):
         raise Refused(
             f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
-            hint=f"for a cluster with data of its own: haop -C {quote(str(own))} copy FOLDER (see haop copy --help). "
+            hint=f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
             "Only if this folder is the original's next release, and may delete its data: haop join --take-over",
         )
     if own and not any(parameters.get(name) for name in _HARMLESS_WITH):

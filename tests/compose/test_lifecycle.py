@@ -286,16 +286,16 @@ def await_health(cluster: Cluster, node: str, word: str, output: str) -> None:
 
 
 def assert_killed_health_check_is_harmless(cluster: Cluster) -> None:
-    """Docker kills only the check's shell. The postmaster inherits its children; their exit is no crash."""
+    """Docker kills only the check's shell. The exit of its children is no crash."""
     slow = """mkdir /tmp/slow; real=$(command -v psql)
         printf '#!/bin/sh\\nsleep 1\\nexec %s "$@"\\n' "$real" >/tmp/slow/psql
         chmod +x /tmp/slow/psql; PG_MAJOR= PATH=/tmp/slow:$PATH sh /etc/haop/health.sh & sleep 0.5; kill -9 $!; wait"""
     with support.connect(cluster, "db1", cluster.accounts.admin) as connection:
         stacks.execute(cluster, "db1", slow, user="postgres")
         wait_until(
-            lambda: "untracked child process" in stacks.log(cluster, "db1"),
+            lambda: "health.sh" not in stacks.docker("top", stacks.container(cluster, "db1")),
             deadline=stacks.SECONDS,
-            waiting_for="the server to collect what is left of the check",
+            waiting_for="the end of what is left of the check",
         )
         assert connection.execute("SELECT 1").fetchone() == (1,)
 
