@@ -2,10 +2,14 @@
 
 # Runs pg_waldump from a position to the next missing segment at most. Without the name of a segment, pg_waldump would
 # read the segment size from any file of the folder, and fail on a preallocated one.
-waldump() (  # timeline, position, options
+waldump() (  # timeline, position, options; it ends at the LSN in wal_limit, if that is set
     timeline=$1 from=$2 final=$2
     shift 2
     while [ -f "$PGDATA/pg_wal/$(segment_name "$timeline" "$((final + size))")" ]; do final=$((final + size)); done
+    if [ "${wal_limit:-}" ] && [ "$(position "$wal_limit")" -le "$(((final / size + 1) * size))" ]; then
+        final=$(($(position "$wal_limit") - 1))  # pg_waldump reads nothing unless the end is in the last segment
+        set -- "$@" -e "$wal_limit"
+    fi
     "${bin}pg_waldump" "$@" -p "$PGDATA/pg_wal" -s "$(lsn_of "$from")" \
         "$(segment_name "$timeline" "$from")" "$(segment_name "$timeline" "$final")" 2>/dev/null
 )

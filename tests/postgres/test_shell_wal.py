@@ -132,6 +132,15 @@ def test_node_script_finds_the_end(written: Written, tmp_path: Path, content: Ca
     assert find_end(written, tmp_path) == [wal.end(Lsn(written.start))]
 
 
+def test_commits_up_to_a_limit_are_found_although_later_segments_exist(written: Written, tmp_path: Path) -> None:
+    """A superseded machine counts its own commits so, and usually has recycled segments after their end."""
+    written.store(tmp_path / "pg_wal", written.content)
+    count = f"wal_limit=$limit waldump 1 {written.start} -r Transaction | grep -c 'desc: COMMIT'"
+    variables = {"PGDATA": tmp_path, "bin": f"{written.programs}/", "size": SEGMENT}
+    limits = (written.second, written.long, written.end, written.end + 9 * SEGMENT)
+    assert [call(NODE, count, limit=Lsn(limit), **variables) for limit in limits] == ["2", "3", "5", "5"]
+
+
 @pytest.mark.parametrize("programs", ["", "command() { false; };"], ids=["coreutils", "without basenc"])
 def test_valid_pages_of_a_recycled_segment(tmp_path: Path, programs: str) -> None:
     begin, content = 0xA_0A00_0000, bytearray(random.Random(1).randbytes(SEGMENT))
