@@ -1,6 +1,7 @@
 """The guard protects the cluster while a command asks or works, and leaves alone what the command is changing."""
 
 import re
+import shlex
 import signal
 import sys
 import time
@@ -27,7 +28,9 @@ def shared(runtime):
 
 
 def answered(shop, command, answer, code):
-    printed = terminal.run(f"{sys.executable} -m haop {command}", shop.project.root, answers={"y/N": answer}, code=code)
+    printed = terminal.run(
+        f"{shlex.quote(sys.executable)} -m haop {command}", shop.project.root, answers={"y/N": answer}, code=code
+    )
     return " ".join(printed.split())
 
 

@@ -1,6 +1,7 @@
 """With live-restore, containers outlive Docker, which returns on a new socket. On a test host of its own."""
 
 import json
+import shlex
 import subprocess
 import sys
 
@@ -26,7 +27,7 @@ def test_guard_fences_nothing_without_docker_and_fails_over_after_its_return(run
     image = config.image()
     build(image["image"], config.image_folder(), image["arguments"], print)
     shop = support.make_project(folder / "shop", runtime=runtime, postgres=18, guard=True, service=True)
-    haop = f"{sys.executable} -m haop -C {shop.project.root}"
+    haop = f"{shlex.quote(sys.executable)} -m haop -C {shop.project.root}"
     with lab.hosts(1, ["postgres:18", image["image"]], DOCKERD) as (host,):
 
         def shell(line):
