@@ -21,26 +21,23 @@ demo: $(STAMP) ## A real failover, from nothing, in a temporary folder
 	$(BIN)/haop demo --web
 
 check: lint ## Lint, types, and every test without a server
-	$(PYTEST) --numprocesses 2 --tier quick
+	$(PYTEST) --numprocesses 2 --dist loadfile -m quick
 
 test: $(STAMP) ## Those tests, and one on real servers for each promise of the README
-	$(PYTEST) --numprocesses 3 --tier quick --tier local
+	$(PYTEST) --numprocesses 3 --dist loadfile -m 'quick or core'
 
-# Both go on where they were interrupted; PIECE=tests/backup runs a part.
-# Both begin with the tests that fill two cores by themselves. Exit code 5 says that none of those is to run.
-MATRIX = HAOP_COVERAGE="$(CURDIR)" $(PYTEST) --tier matrix --resume matrix.jsonl $(PIECE)
-SOAK = HAOP_SOAK=1 $(PYTEST) --tier soak --resume soak-tests.jsonl --timeout 4000 $(PIECE)
+# Both go on with what has not passed. PIECE=tests/backup runs a part, and ANEW=1 forgets its results first.
+MATRIX = $(if $(COVERAGE),HAOP_COVERAGE="$(CURDIR)") $(PYTEST) --resume matrix.jsonl $(PIECE)
 
-matrix: $(STAMP) ## Every test, on each runtime and version where the code differs; measures coverage
-	cp tests/tiers/a0_coverage.pth .venv/lib/python3*/site-packages/
-	$(MATRIX) -m alone || [ $$? = 5 ]
-	$(MATRIX) --numprocesses 3
-	$(BIN)/coverage combine --quiet --append
-	$(BIN)/coverage report
+matrix: $(STAMP) ## Every test that has not passed yet; takes PIECE=tests/backup, ANEW=1 and COVERAGE=1
+	$(if $(ANEW),$(MATRIX) --anew --collect-only -qq && rm -rf .coverage)
+	$(if $(COVERAGE),cp tests/tiers/a0_coverage.pth .venv/lib/python3*/site-packages/)
+	$(MATRIX) -m 'not alone and not soak' --numprocesses 3 --dist loadgroup; first=$$?; \
+	    [ $$first -le 1 ] && $(MATRIX) -m 'alone and not soak' && exit $$first
+	$(if $(COVERAGE),$(BIN)/coverage combine --quiet --append && $(BIN)/coverage report)
 
-soak: $(STAMP) ## What the matrix leaves out, repeated tests at full count, and the next HAOP_SOAK_HISTORIES=50 random histories
-	$(SOAK) -m alone || [ $$? = 5 ]
-	$(SOAK) --numprocesses 2
+soak: $(STAMP) ## The next HAOP_SOAK_HISTORIES=50 random histories, and the large trials; takes PIECE and ANEW=1
+	$(PYTEST) -m soak --timeout 4000 --resume soak-tests.jsonl $(if $(ANEW),--anew) $(PIECE)
 
 lint: $(STAMP) ## ruff, mypy, import-linter, shellcheck, hadolint
 	$(BIN)/ruff format --check .

@@ -30,10 +30,8 @@ os.environ["HAOP_SIZING"] = "off"  # and a new project the same settings
 SEED = int(os.environ.setdefault("SEED", str(random.SystemRandom().randrange(10**6))))
 MAJORS = (OLDEST, NEWEST)
 RUNTIMES = ("local", "compose")
-# For a test that uses `runtime` and applies only to local processes; its comment gives the reason.
-only_local = pytest.mark.parametrize("runtime", ["local"], indirect=True)
-# For containers only: local processes have no resource limits, Redis or web application.
-only_compose = pytest.mark.parametrize("runtime", ["compose"], indirect=True)
+# For a test whose code differs between the versions; others have only the newest.
+both_majors = pytest.mark.parametrize("major", MAJORS, ids="pg{}".format, indirect=True)
 SOAK = bool(os.environ.get("HAOP_SOAK"))
 REQUIRED = set(filter(None, os.environ.get("HAOP_REQUIRE", "").split(",")))
 
@@ -47,7 +45,7 @@ def pytest_configure() -> None:
 @pytest.hookimpl(tryfirst=True)  # before any fixture starts a guard
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Tests on servers shorten haop's policy waits (`clock.scaled`) to a quarter."""
-    as_shipped = item.get_closest_marker("default_timings") or item.get_closest_marker("quick")
+    as_shipped = item.get_closest_marker("quick")
     os.environ[TIME_SCALE] = "1" if as_shipped else "0.25"
 
 
@@ -87,16 +85,20 @@ def pytest_report_header() -> list[str]:
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """`@pytest.mark.repeated(20)` runs 3 times, and 20 times with HAOP_SOAK=1; `every_engine` runs on Patroni, too."""
+    """The marker `runtimes` gives the cases of the fixture `runtime`; `core="local"` marks one of them."""
     given = [str(marker.args[0]) for marker in metafunc.definition.iter_markers("parametrize")]
-    if "runtime" in metafunc.fixturenames and not any("runtime" in names for names in given):
-        marker = metafunc.definition.get_closest_marker("every_engine")
-        wanted = (*(marker.args or RUNTIMES), "hosts") if marker else RUNTIMES
-        metafunc.parametrize("runtime", wanted, indirect=True, scope="session")
-    if marker := metafunc.definition.get_closest_marker("repeated"):
-        times = marker.args[0] if os.environ.get("HAOP_SOAK") else min(3, marker.args[0])
-        metafunc.fixturenames.append("repetition")
-        metafunc.parametrize("repetition", range(times))
+    if "runtime" not in metafunc.fixturenames or any("runtime" in names for names in given):
+        return
+    wanted = metafunc.definition.get_closest_marker("runtimes", pytest.mark.runtimes("local"))
+    marks = {runtime: getattr(pytest.mark, name) for name, runtime in wanted.kwargs.items()}
+    cases = [pytest.param(runtime, marks=marks.get(runtime, ())) for runtime in wanted.args]
+    metafunc.parametrize("runtime", cases, indirect=True, scope="session")
+
+
+@pytest.fixture
+def default_timings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """haop waits as long as it does for a user."""
+    monkeypatch.setenv(TIME_SCALE, "1")
 
 
 @pytest.fixture(autouse=True)
@@ -192,17 +194,17 @@ def require_compose() -> None:
 
 @pytest.fixture(scope="session")
 def runtime(request: pytest.FixtureRequest) -> str:
-    """A test that uses this fixture runs on each runtime, see `pytest_generate_tests`."""
+    """Local processes, unless the marker `runtimes` names others."""
     if request.param != "local":
         require_compose()
     return str(request.param)
 
 
-@pytest.fixture(params=MAJORS, ids=lambda major: f"pg{major}")
+@pytest.fixture
 def major(request: pytest.FixtureRequest) -> int:
-    """The oldest and the newest version that haop supports."""
+    """The newest version of PostgreSQL; with `both_majors` also the oldest."""
     runtime = request.getfixturevalue("runtime") if "runtime" in request.fixturenames else "local"
-    return require(request.param, runtime)
+    return require(getattr(request, "param", NEWEST), runtime)
 
 
 @pytest.fixture

@@ -16,7 +16,6 @@ from tests.conftest import require_compose
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
 
-@pytest.mark.matrix_only
 @pytest.mark.parametrize("application", [Miniflux, MediaWiki, Synapse], ids=lambda application: application.name)
 @pytest.mark.sampled(cases="mediawiki")
 def test_adopted_application_keeps_writes_through_kill_hang_and_switchover(application, folder):

@@ -56,7 +56,7 @@ def log(cluster: Cluster) -> str:
 
 
 @pytest.mark.parametrize("segments", [0, 3])
-@pytest.mark.differs("compose", cases="-3")  # the archive's container follows a new primary
+@pytest.mark.runtimes("local", "compose")
 def test_archive_ahead_of_new_primary_follows_it_and_keeps_diverged_wal(shop: Cluster, segments: int) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -125,7 +125,7 @@ def test_wal_removed_on_primary_is_reported_as_archive_gap(shop: Cluster) -> Non
     assert restored_rows(shop, Target()) == rows(shop)
 
 
-@pytest.mark.differs("compose")
+@pytest.mark.runtimes("local", "compose")
 def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     """Simulates a power cut on a disk that acknowledged fsync without writing."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
@@ -162,7 +162,7 @@ def test_a_repository_of_another_cluster_is_refused(runtime: str, shop: Cluster)
     await_archived(shop)
 
 
-@pytest.mark.differs("compose")  # the container starts as root, and could chown
+@pytest.mark.runtimes("local", "compose")
 def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> None:
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime)
@@ -186,7 +186,7 @@ def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> 
             (made.project.root / "haop.toml").write_text(text)
 
 
-@pytest.mark.differs("compose")  # a bind mount outlives its folder
+@pytest.mark.runtimes("local", "compose")
 def test_deleted_repository_confirms_no_commit_and_is_reinitialised(runtime: str) -> None:
     with archived(runtime, more="times = []\nzero_loss = true") as cluster:
         write(cluster, 1, 5)
@@ -252,9 +252,8 @@ def test_changed_archive_settings_are_applied(runtime: str) -> None:
         assert not asked
 
 
-@pytest.mark.differs("compose", "hosts")  # the container works with a copy of its passwords
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_archive_gets_new_passwords_without_a_restart(runtime: str) -> None:
     """Its stream outlives the old password: without the new one, archiving would end only at the next failover."""
     with archived(runtime) as old:

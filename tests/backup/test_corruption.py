@@ -213,7 +213,7 @@ def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
     assert run(haop, shared, "backup", "verify").code == 0
 
 
-@pytest.mark.differs("compose")  # the node's container reads the repository
+@pytest.mark.runtimes("local", "compose")
 def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
     take_backup(shared, full=True)
     add_row(shared)
@@ -229,10 +229,8 @@ def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
     assert shared.engine.observe().streams(standby)
 
 
-@pytest.mark.every_engine
-@pytest.mark.core
-@pytest.mark.differs("hosts")
 @pytest.mark.slow("hosts")
+@pytest.mark.core
 def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)

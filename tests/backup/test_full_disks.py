@@ -68,7 +68,6 @@ def test_full_repository_blocks_no_write_and_loses_no_backup(runtime: str) -> No
 
 
 @pytest.mark.parametrize("state", ["full", "read-only"])
-@pytest.mark.differs("compose", cases="read-only")  # the repository is a mount
 @pytest.mark.slow("compose")
 def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
     with support.folder() as folder, small_folder(folder / "backups"):
@@ -99,7 +98,6 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
             assert (done.code, rows(Cluster.of(cluster.project))) == (3, {*range(1, 21)}), done
 
 
-@pytest.mark.differs("compose")  # the room is measured in a volume
 @pytest.mark.slow("compose")
 def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, haop: Haop) -> None:
     with support.folder() as folder:

@@ -87,13 +87,11 @@ POINTS = {
 }
 
 
-@pytest.mark.every_engine
 @pytest.mark.parametrize("point", POINTS)
-@pytest.mark.differs("compose", cases="restore_recovering|nodes_stopped|recovering_ctrl_c")  # a container is left
-@pytest.mark.differs("hosts", cases="history_ended|nodes_stopped|primary_started")  # Patroni's state in etcd
 @pytest.mark.sampled(
     cases="local-restore_(recovering|history|nodes|primary)|local-drill_recovering]|compose-restore_nodes|hosts-restore_nodes"
 )
+@pytest.mark.runtimes("local", "compose", "hosts")
 def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
     command, at, number = POINTS[point]
     interrupt_and_recover(shared, haop, command, at, number=number)
@@ -123,9 +121,7 @@ def test_hints_create_no_empty_cluster_after_a_killed_up_from_backup(shared):
     assert rows_of(shared) == before
 
 
-@pytest.mark.soak_only
-@pytest.mark.every_engine
-@pytest.mark.repeated(20)
+@pytest.mark.soak
 def test_up_after_a_restore_interrupted_at_a_random_instant_finds_all_rows(shared, haop, repetition):
     rng = random.Random(f"{SEED} {repetition}")
     command, latest = (DRILL, DRILL_ENDS) if repetition % 2 else (RESTORE, VERIFIED)

@@ -111,8 +111,7 @@ def store_path(cluster: Cluster) -> str:
     return offsite.store
 
 
-@pytest.mark.core
-@pytest.mark.differs("compose")  # rclone has its own container
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     start_offsite(haop, shop)
@@ -144,8 +143,6 @@ def lose_all_disks(haop, cluster):
     repository(cluster).mkdir()
 
 
-@pytest.mark.every_engine
-@pytest.mark.differs("hosts")
 @pytest.mark.slow("hosts")
 def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop):
     where = ("-C", str(shop.project.root))
@@ -273,7 +270,6 @@ def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: St
     assert (found.offsite_error, found.offsite_synced_at is not None) == (None, True)
 
 
-@pytest.mark.differs("compose")  # the image's shell and rclone delete
 @pytest.mark.slow("compose")
 def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Haop) -> None:
     config, home = shop.project.root / "haop.toml", repository(shop)

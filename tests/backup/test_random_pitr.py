@@ -198,7 +198,6 @@ class History:
             file.unlink()
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(("seed", "length"), SEEDS)
 def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):
     rng = random.Random(seed)

@@ -15,6 +15,7 @@ from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, current_lsn, restored_rows, switch_wal, take_backup, write
+from tests.conftest import both_majors
 from tests.support import Quiet
 
 
@@ -35,7 +36,7 @@ def fail_over(cluster: Cluster) -> None:
 
 
 @pytest.mark.core
-@pytest.mark.differs(15)  # the format of WAL and of backups
+@both_majors
 def test_pitr_stops_exactly_at_each_kind_of_target(runtime: str, major: int) -> None:
     with archived(runtime, postgres=major) as cluster:
         wanted: list[tuple[Target, int]] = []

@@ -14,7 +14,7 @@ from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, restored_rows, take_backup, write
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.findings import assert_outcome, backup_disk
 from tests.support import Quiet
 
@@ -50,7 +50,7 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
 
 
-@pytest.mark.core("local", "compose")
+@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_cluster_is_restored_and_archiving_continues(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "good").code == 0
@@ -126,7 +126,7 @@ def test_restore_to_later_target_after_an_earlier_one(shared: Cluster, haop: Hao
     take_backup(shared)
 
 
-@pytest.mark.differs("compose")  # the node's container reads the repository
+@pytest.mark.runtimes("local", "compose")
 def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     up(shared, Quiet())
     take_backup(shared)
@@ -144,7 +144,7 @@ def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     )
 
 
-@pytest.mark.differs("compose")  # into new volumes
+@pytest.mark.runtimes("local", "compose")
 def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
@@ -167,7 +167,6 @@ def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> Non
 
 
 @pytest.mark.quick
-@only_local  # the message needs no servers
 def test_backup_without_repository_explains_the_setup(runtime: str, haop: Haop) -> None:
     assert haop("init", "plain", "--runtime", runtime).code == 0
     done = haop("-C", "plain", "backup")

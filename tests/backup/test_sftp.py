@@ -57,7 +57,7 @@ def server(runtime, folder):
             process.terminate()
 
 
-@pytest.mark.differs("compose")  # the keys must reach the container
+@pytest.mark.runtimes("local", "compose")
 def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
     with archived(runtime) as made:
         write(made, 1, 10)

@@ -47,7 +47,6 @@ def fail_over(cluster: Cluster, primary: str) -> None:
     wait_until(lambda: cluster.engine.observe().streams(primary), deadline=120, waiting_for="the old primary to stream")
 
 
-@pytest.mark.soak
 @pytest.mark.timeout(_SECONDS + 600)
 def test_archive_slots_retain_little_wal_under_load_and_failovers(runtime: str) -> None:
     rng, written, most = random.Random(SEED), list[tuple[float, int]](), dict[str, int]()

@@ -32,7 +32,7 @@ def shared(runtime):
         yield cluster
 
 
-@pytest.mark.differs("compose")  # the image has other programs
+@pytest.mark.runtimes("local", "compose")
 def test_backups_and_wal_segments_are_compressed_with_zstd(shared):
     fill = "CREATE TABLE bulk AS SELECT n, md5(n::text) FROM generate_series(1, 300000) AS n"
     support.sql(shared, support.primary_of(shared), fill, database="shop")

@@ -29,7 +29,6 @@ from tests.backup.support import (
     with_repository,
     write,
 )
-from tests.conftest import only_local
 from tests.support import Quiet
 
 PARAMETERS = {"max_prepared_transactions": "5", "track_commit_timestamp": "on"}
@@ -130,7 +129,6 @@ def prepared_and_committed(cluster, row):
     query(cluster, "COMMIT PREPARED 'two-phase'")
 
 
-@only_local  # the steps need PostgreSQL's programs on this machine
 def test_repository_readme_restores_an_incremental_chain(shared, folder):
     ids = [take_backup(shared, full=True), take_backup(shared)]
     prepared_and_committed(shared, 300)

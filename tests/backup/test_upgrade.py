@@ -29,7 +29,6 @@ from tests.backup.support import (
 from tests.backup.test_offsite import store, sync_offsite  # noqa: F401 - a fixture
 from tests.upgrade.support import programs, to
 
-pytestmark = pytest.mark.matrix_only
 NEW = {"local": 17, "compose": 18}  # the local 18 has no TLS
 _MORE = "times = []\naccept_same_disk = true"
 
@@ -80,7 +79,7 @@ def rows_of_copy(haop, cluster, command):
         return copy.project.spec.postgres, rows(copy)
 
 
-@pytest.mark.differs("compose")  # by pg_upgrade, and each history has its image
+@pytest.mark.runtimes("local", "compose")
 def test_both_histories_stay_restorable(runtime, haop):
     with shop(runtime, haop) as (first, run):
         old = first

@@ -20,7 +20,7 @@ from haop.postgres.connection import connected
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take_backup, write
-from tests.conftest import SEED, Haop, only_local
+from tests.conftest import SEED, Haop
 from tests.findings import assert_outcome, backup_disk
 from tests.guard.clients import clients
 from tests.support import Quiet
@@ -38,7 +38,7 @@ def synchronous_standby_names(cluster: Cluster) -> str:
     return str(support.sql(cluster, support.primary_of(cluster), "SHOW synchronous_standby_names")[0][0])
 
 
-@pytest.mark.differs("compose")  # WAL goes from the repository into a volume
+@pytest.mark.runtimes("local", "compose")
 def test_failover_salvages_wal_that_only_the_archive_has(shared: Cluster) -> None:
     """The standby has stopped receiving WAL, and the primary's disk is lost."""
     up(shared, Quiet())
@@ -102,7 +102,7 @@ def test_a_commit_waits_for_the_archive(shared: Cluster) -> None:
     assert "zero-loss-off" not in {finding.code for finding in status.observe(shared).findings}
 
 
-@pytest.mark.differs("compose")  # a volume is lost
+@pytest.mark.runtimes("local", "compose")
 def test_failover_is_refused_without_primary_disk_and_archive(shared: Cluster) -> None:
     """The primary acknowledged commits after the archive had stopped."""
     up(shared, Quiet())
@@ -171,7 +171,6 @@ def test_loss_of_all_nodes_loses_no_acknowledged_write(runtime: str, haop: Haop)
         assert not at_work.lost()
 
 
-@only_local  # synchronous_standby_names is the same on every runtime
 def test_synchronous_standby_names_follow_available_standbys_and_archive(runtime: str) -> None:
     """The test passes the time to `reconcile`, so it waits for no real timeout."""
     with archived(runtime, more=ZERO_LOSS, nodes=3, durability="sync") as cluster:

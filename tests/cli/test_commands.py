@@ -259,7 +259,6 @@ def test_init_chooses_local_without_docker(haop: Haop, folder: Path) -> None:
     assert not (folder / "no-engine" / "stack" / "compose.yaml").exists()
 
 
-@pytest.mark.differs("compose")
 @pytest.mark.parametrize("runtime", RUNTIMES)
 @pytest.mark.parametrize("engine", ["an engine", "no engine"])
 def test_runtime_option_overrides_detection(
@@ -414,7 +413,7 @@ def test_help_and_version_import_no_heavy_library(folder: Path, option: str) -> 
 # --- On a running cluster: standard output and standard error
 
 
-@pytest.mark.core("local", "user")
+@pytest.mark.core
 def test_json_option_prints_only_json_on_stdout(haop: Haop, shop: Cluster) -> None:
     status = haop("-C", "shop", "status", "--json")
     assert status.code == 0
@@ -453,7 +452,7 @@ def test_quiet_still_shows_confirmations_and_reminders(
     assert "haop up" in capsys.readouterr().err
 
 
-@pytest.mark.core("local", "user")
+@pytest.mark.core
 def test_manual_failover_and_rejoin(haop: Haop, shop: Cluster) -> None:
     shop.runtime.kill("db1")
     assert haop("-C", "shop", "status").code == 4
@@ -544,7 +543,7 @@ def log_entries(haop: Haop, *options: str) -> list[dict[str, str]]:
     return [json.loads(line) for line in done.out.splitlines()]
 
 
-@pytest.mark.core("local", "user")
+@pytest.mark.core
 def test_logs_are_merged_by_time(haop: Haop, shop: Cluster) -> None:
     for node in ("db2", "db1", "db2"):
         log_error_on(shop, node, "in_turn")
@@ -628,7 +627,7 @@ def test_logs_follow_shows_new_entries(folder: Path, shop: Cluster) -> None:
         child.stderr.close()
 
 
-@pytest.mark.core("local", "user")
+@pytest.mark.core
 def test_events_are_the_audit_trail(haop: Haop, folder: Path, shop: Cluster) -> None:
     events = [json.loads(line) for line in haop("-C", "shop", "events", "--json").out.splitlines()]
     actions = [event["action"] for event in events]

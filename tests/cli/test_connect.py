@@ -137,8 +137,8 @@ def assert_connects(cluster: Cluster, *, read: bool, conninfo: str = "", **param
         assert link.execute("SELECT name FROM fruit").fetchone() == ("pear",)
 
 
-@pytest.mark.core
 @pytest.mark.parametrize("read", [False, True], ids=["write", "read"])
+@pytest.mark.core
 def test_libpq_django_and_sqlalchemy_dsns_connect(haop: Haop, shop: Cluster, read: bool) -> None:
     options = ("--read",) if read else ()
     assert_connects(shop, read=read, conninfo=dsn(haop, *options))
@@ -327,8 +327,8 @@ def test_results_and_errors_keep_their_order_in_one_pipe(folder: Path, shop: Clu
     assert done.stdout == "".join(f"{n}\nafter {n}\n" for n in range(200))
 
 
-@pytest.mark.core
 @pytest.mark.usefixtures("psql_superuser")
+@pytest.mark.core
 def test_psql_superuser_uses_superuser_and_public_schema(folder: Path, shop: Cluster) -> None:
     """Regardless of the search_path that the owner has set for the database."""
     support.sql(shop, "db1", "ALTER DATABASE shop SET search_path = elsewhere, pg_catalog")
@@ -340,8 +340,8 @@ def test_psql_superuser_uses_superuser_and_public_schema(folder: Path, shop: Clu
     assert (done.code, done.out, done.err) == (0, "postgres|pear\n", "")
 
 
-@pytest.mark.core
 @pytest.mark.usefixtures("psql_superuser")
+@pytest.mark.core
 def test_psql_superuser_refuses_overloads_by_the_owner(folder: Path, shop: Cluster) -> None:
     with support.connect(shop, "db1", shop.accounts.application) as owner:
         owner.execute("CREATE EXTENSION citext")  # its overloads belong to the superuser

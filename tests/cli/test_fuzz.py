@@ -36,7 +36,7 @@ from haop.system import priority
 from tests.conftest import RUNTIMES, SEED
 
 CODES = {0, 1, 2, 3, 4, 5, 130}
-pytestmark = [pytest.mark.quick, pytest.mark.soak]
+pytestmark = pytest.mark.quick
 INPUTS = 10_000 if os.environ.get("HAOP_SOAK") else 600
 FUZZED = settings(
     max_examples=INPUTS // 4,

@@ -23,7 +23,7 @@ from haop.operations.status import Assessment
 from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_widths import status
-from tests.conftest import Haop, only_local, require_compose
+from tests.conftest import Haop, require_compose
 
 HAOP = (sys.executable, "-m", "haop")
 REQUIRED = {"rejoin": ("db1",), "rebuild": ("db1",), "drill run": ("kill",)}
@@ -186,7 +186,7 @@ def warn(shop: Cluster, *texts: str) -> None:
     )
 
 
-@pytest.mark.differs("compose")  # `down -v` removes volumes
+@pytest.mark.runtimes("local", "compose")
 def test_compose_words_work_and_down_v_asks(shop: Cluster) -> None:
     assert run(shop, "up", "-d", "--wait").code == 0
     refused = run(shop, "down", "-v")
@@ -198,7 +198,7 @@ def test_compose_words_work_and_down_v_asks(shop: Cluster) -> None:
     assert run(shop, "drill", "show") == run(shop, "drill", "show", "last")
 
 
-@pytest.mark.differs("compose")  # Docker keeps the logs
+@pytest.mark.runtimes("local", "compose")
 def test_logs_take_names_a_tail_and_an_end(shop: Cluster) -> None:
     warn(shop, "one", "two", "three")
     last = entries(shop, "db1", "--level", "warning", "-n", "2")
@@ -213,7 +213,7 @@ def test_logs_take_names_a_tail_and_an_end(shop: Cluster) -> None:
         assert run(shop, "logs", *wrong).code == 2
 
 
-@pytest.mark.differs("compose")  # Docker keeps the logs
+@pytest.mark.runtimes("local", "compose")
 def test_logs_follow_after_their_tail_and_ctrl_c_is_the_last_line(shop: Cluster) -> None:
     warn(shop, "older", "old")
     argv = (*HAOP, "logs", "-f", "--tail", "1", "--level", "warning", "--json", "db1")
@@ -246,7 +246,6 @@ def test_psql_takes_the_options_of_psql(shop: Cluster) -> None:
     assert run(shop, "psql", "-h").out.startswith("Usage: haop psql")
 
 
-@only_local  # elsewhere this machine's psql may be too old to list the server's databases
 def test_psql_lists_databases_as_the_owner(shop: Cluster) -> None:
     assert "template1" in run(shop, "psql", "-l").out
 

@@ -95,7 +95,7 @@ def another_haop(root: Path) -> Iterator[subprocess.Popen[str]]:
             os.kill(server, signal.SIGKILL)
 
 
-@pytest.mark.core("local", "user")
+@pytest.mark.core
 def test_second_command_is_refused_and_names_the_lock_holder(haop: Haop, shop: Cluster) -> None:
     with another_haop(shop.project.root) as other:
         for command in WRITING_COMMANDS:
@@ -153,7 +153,7 @@ def test_refused_command_leaves_no_state_folder(haop: Haop, shop: Cluster) -> No
     assert not shop.project.state.exists()
 
 
-@pytest.mark.core("other-user")
+@pytest.mark.ci
 def test_lock_in_a_project_of_another_user(shop: Cluster, other_user: dict[str, Any]) -> None:
     """A user without write access gets an error, or the holder's pid; a stale lock of another user is replaced."""
     state = shop.project.state

@@ -46,9 +46,9 @@ def merged(first: list[str], second: list[str]) -> list[str]:
     return [each for tag, a, b, c, d in steps for each in first[a:b] + ([] if tag == "equal" else second[c:d])]
 
 
-@pytest.mark.core("local", "compose")
-@pytest.mark.default_timings
+@pytest.mark.usefixtures("default_timings")
 @pytest.mark.usefixtures("default_ports")
+@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_the_tour_runs_as_printed_and_leaves_nothing_running(folder: Path, runtime: str) -> None:
     """With the tutorial; on the runtime that `haop init` chooses with Docker, and on the one without."""
     environment = environment_with(Path(sys.executable).parent, runtime)

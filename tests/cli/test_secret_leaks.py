@@ -105,8 +105,7 @@ def leaks(text: str, secrets: dict[str, str]) -> list[str]:
     ]
 
 
-@pytest.mark.differs("compose")  # also Redis and the containers
-@pytest.mark.core
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_no_secret_leaks_to_output_files_or_processes(folder: Path, haop: Haop, runtime: str) -> None:
     """Covers up, a drill with failover and rejoin, psql, dsn, and the --json outputs."""
     every = {"log_statement": "all", "log_min_duration_statement": "0", "log_parameter_max_length": "-1"}

@@ -12,7 +12,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 
 
 class Terminal:
@@ -50,7 +50,6 @@ class Terminal:
 
 
 @pytest.mark.core
-@only_local  # the screen does not depend on the runtime
 def test_watch_shows_wal_history_node_log_and_sorting(runtime: str) -> None:
     with support.folder() as folder, support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:
         terminal = Terminal(shop)

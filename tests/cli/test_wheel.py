@@ -85,8 +85,7 @@ def test_wheel_runs_in_a_clean_environment(wheel: Path, workdir: Path) -> None:
         run_checked(haop, "-C", runtime, "render", "--check", cwd=workdir, HAOP_PG_BINDIR=bindir)
 
 
-@pytest.mark.matrix_only
-@pytest.mark.default_timings
+@pytest.mark.usefixtures("default_timings")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("source", ["wheel", "git"])
 def test_an_installed_haop_runs_the_tour(source: str, folder: Path, request: pytest.FixtureRequest) -> None:

@@ -274,7 +274,6 @@ def test_adopt_keeps_a_logical_slot_that_is_being_read(haop: Haop, folder: Path)
         assert support.sql(Cluster.of(load(project)), "db1", question) == [("events",)]
 
 
-@pytest.mark.matrix_only
 def test_undo_is_refused_after_an_upgrade(haop: Haop, folder: Path) -> None:
     name, port = f"adoptup-{os.getpid()}", support.free_ports(3)
     project = folder / "ha"

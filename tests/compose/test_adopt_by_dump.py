@@ -20,8 +20,6 @@ from tests.compose.test_adopt import PASSWORD, await_server, cluster_removed_aft
 from tests.conftest import require_image
 from tests.failure_points import interrupt
 
-pytestmark = pytest.mark.matrix_only
-
 CONTENTS = (
     "SET password_encryption = md5",
     "CREATE ROLE legacy LOGIN PASSWORD 'of old' CONNECTION LIMIT 7",

@@ -10,7 +10,7 @@ from tests.compose.stacks import docker, try_docker
 from tests.conftest import require_image
 from tests.failure_points import fail, interrupt
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 RUNS = "the database runs again, in "
 _HELPER = "before haop.adoption.container.OldContainerClient._in_volume"

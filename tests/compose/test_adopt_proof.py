@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 from haop.adoption import proof, rules
 from haop.system.waiting import wait_until
 from tests.compose.application import Stack
@@ -141,7 +139,6 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         assert_as_before()
 
 
-@pytest.mark.matrix_only
 def test_image_without_package_sources_is_adopted(haop, folder):
     """As PostGIS on Debian 11: its HAProxy would be too old, and its sources are gone."""
     (folder / "Dockerfile").write_text("FROM postgres:15\nRUN rm -rf /etc/apt /usr/bin/apt*\n")

@@ -205,7 +205,6 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
         wait_until(lambda: "password-held" not in findings(haop), deadline=10, waiting_for="the finding to end")
 
 
-@pytest.mark.matrix_only
 @pytest.mark.parametrize("volume", ["missing", "empty"])
 def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder, volume):
     with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
@@ -224,7 +223,6 @@ def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder, 
         assert stack.await_sql(ROWS) == "1000"
 
 
-@pytest.mark.matrix_only
 def test_restore_keeps_the_password_that_the_application_has_got_since(haop, folder):
     with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
         assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done
@@ -277,7 +275,6 @@ def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
         assert stack.attempt(*run, "sh", "-c", "exit 9").returncode == 9
 
 
-@pytest.mark.matrix_only
 def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop, folder):
     (folder / "compose.override.yaml").write_text("services: {db: {labels: {mine: 'yes'}}}\n")
     with Stack(folder, 17, *SHOP).running() as stack:
@@ -339,7 +336,6 @@ def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder
     assert try_docker("inspect", f"{stack.name}-db-1").returncode
 
 
-@pytest.mark.matrix_only
 def test_stack_that_the_last_release_adopted_gets_the_same_protection(haop, folder):
     with released("4fa7e4e") as release, Stack(folder, 17, *POSTGRES).running() as stack:
         release.run(folder, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))

@@ -77,7 +77,6 @@ def test_backups_are_taken_verified_and_restored(shop, haop):
     assert support.sql(shop, support.standby_of(shop), "SELECT max(id) FROM ledger", database="shop") == [(10,)]
 
 
-@pytest.mark.matrix_only
 def test_move_is_refused_first_and_names_an_upgrade_that_works(shop, haop, folder):
     done = haop(
         "-C",

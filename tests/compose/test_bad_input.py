@@ -98,7 +98,7 @@ def test_unknown_docker_context(shop: Cluster, folder: Path) -> None:
     refused_in_subprocess(folder, "-C", "shop", "up", says=says, env={**environment, "DOCKER_CONTEXT": "nowhere"})
 
 
-@pytest.mark.core("other-user")
+@pytest.mark.ci
 def test_no_permission_on_docker_socket(folder: Path, other_user: dict[str, Any]) -> None:
     os.chown(folder, other_user["user"], other_user["group"])
     as_user = {**other_user, "env": {**os.environ, "HOME": str(folder)}}

@@ -27,8 +27,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import endless_up, support
 from tests.compose import stacks
-from tests.conftest import SOAK, Haop
-from tests.tiers.versions import OLDEST
+from tests.conftest import SOAK, Haop, both_majors
 
 ROWS = [(42,)]
 
@@ -469,7 +468,7 @@ def test_stop_right_after_start_needs_no_sigkill(folder: Path) -> None:
 # --- Volumes and names
 
 
-@pytest.mark.differs(OLDEST)  # the image's volume moved in 18
+@both_majors
 def test_volumes_are_named_and_mounted_where_the_image_expects(folder: Path, major: int) -> None:
     mount = {15: "/var/lib/postgresql/data", 18: "/var/lib/postgresql"}[major]
     with stacks.up_and_running(folder / "shop", postgres=major, redis=True) as cluster:

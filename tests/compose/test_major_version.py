@@ -20,7 +20,7 @@ def declare(cluster, postgres, image):
 
 
 @pytest.mark.parametrize("deployment", ["compose", "hosts"])
-@pytest.mark.core("compose")
+@pytest.mark.ci
 def test_up_refuses_an_image_of_another_major_version(folder, haop, deployment):
     require_compose()
     shop = declare(support.make_project(folder / "shop", runtime=deployment, postgres=18), 18, "postgres:17")

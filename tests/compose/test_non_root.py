@@ -20,7 +20,7 @@ COMMANDS = (
 )  # fmt: skip
 
 
-@pytest.mark.core("other-user")
+@pytest.mark.ci
 def test_docker_group_member_needs_no_root(folder: Path, other_user: dict[str, Any]) -> None:
     """The user owns every file, and haop needs only the Docker API."""
     socket = Path(os.environ.get("DOCKER_HOST", "/var/run/docker.sock").removeprefix("unix://"))

@@ -14,8 +14,6 @@ from tests import support
 from tests.compose.test_current_engine import IMAGE, STACK, UNPACKED, require_engine
 from tests.hosts import lab
 
-pytestmark = pytest.mark.matrix_only
-
 
 @contextmanager
 def stack_on_podman(version, folder):

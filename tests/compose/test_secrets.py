@@ -87,8 +87,8 @@ SHOWN: dict[str, tuple[Callable[[Cluster], str], str]] = {
 }
 
 
-@pytest.mark.core("compose")
 @pytest.mark.parametrize("where", SHOWN)
+@pytest.mark.ci
 def test_no_secret_is_shown_by_docker(shop: Cluster, where: str) -> None:
     read, word = SHOWN[where]
     output = read(shop)
@@ -319,7 +319,7 @@ def test_client_without_tls_is_refused_with_require_tls(shop: Cluster) -> None:
 # --- Hardening
 
 
-@pytest.mark.core("compose")
+@pytest.mark.ci
 def test_containers_have_minimal_capabilities(shop: Cluster) -> None:
     for service in stacks.services(shop):
         host = stacks.inspect(shop, service)["HostConfig"]
@@ -331,14 +331,14 @@ def test_containers_have_minimal_capabilities(shop: Cluster) -> None:
         assert ("/run/haop" in host.get("Tmpfs", {})) == (service != "redis")
 
 
-@pytest.mark.core("compose")
+@pytest.mark.ci
 def test_servers_do_not_run_as_root(shop: Cluster) -> None:
     for service, user in USERS.items():
         assert stacks.execute(shop, service, f"stat -c %U {stacks.SERVER}").strip() == user
         assert re.search(r"CapEff:\s*0+$", stacks.execute(shop, service, f"cat {stacks.SERVER}/status"), re.MULTILINE)
 
 
-@pytest.mark.core("compose")
+@pytest.mark.ci
 def test_orphan_that_fails_or_is_killed_does_not_crash_the_server(shop: Cluster) -> None:
     """Such as the child of a health check that Docker has killed, or of a user's `docker exec`."""
     with support.connect(shop, "db1", shop.accounts.admin) as session:
@@ -361,7 +361,7 @@ def test_restart_policy_stop_signal_and_log_rotation(shop: Cluster) -> None:
             assert found["Config"]["StopTimeout"] == 120
 
 
-@pytest.mark.core("compose")
+@pytest.mark.ci
 def test_ports_are_published_only_on_loopback(shop: Cluster) -> None:
     ports = {node.name: ("5432/tcp", node.port) for node in shop.project.spec.nodes}
     ports |= {name: ("6379/tcp", addon.port) for name, addon in shop.project.spec.sidecars.items()}

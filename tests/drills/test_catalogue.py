@@ -20,7 +20,6 @@ from haop.project import intent
 from haop.system import pids
 from tests import support
 from tests.backup.support import archived, take_backup, write
-from tests.conftest import only_local
 from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
 from tests.hosts import test_three_hosts
 from tests.support import Quiet
@@ -53,8 +52,6 @@ def shop(runtime: str) -> Iterator[Cluster]:
     indirect=["runtime"],
     scope="module",  # otherwise each case would start its own cluster
 )
-@pytest.mark.differs("compose", cases="pause|power-cut|guard-killed|started-by-hand")  # Docker's faults and fence
-@pytest.mark.differs("hosts", cases="kill|stop|pause|crash|power-cut|rolling-restart|standby|started-by-hand")
 @pytest.mark.sampled(
     cases="local-(kill|pause|power|start|guard|roll|standby|switch|part)|hosts-power|compose-partition]"
 )
@@ -81,10 +78,9 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
     support.await_health(shop)
 
 
-@pytest.mark.every_engine
 @pytest.mark.parametrize("name", ["restore"])
-@pytest.mark.differs("compose", "hosts")  # the copy runs in a container
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
@@ -95,8 +91,7 @@ def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
     assert (copy.expected > 0, copy.missing, copy.surplus, copy.damage) == (True, 0, 0, "")
 
 
-@pytest.mark.every_engine
-@pytest.mark.differs("compose", "hosts")
+@pytest.mark.runtimes("local", "compose", "hosts")
 def test_a_deployment_refuses_exactly_the_drills_that_it_cannot_run(folder, runtime):
     cluster = support.make_project(folder / "shop", runtime=runtime)
     assert obstacles(cluster) == REFUSED[runtime]
@@ -121,7 +116,6 @@ def test_every_drill_has_a_test_case_that_runs_it():
         assert {*run, *REFUSED[runtime]} == drills().keys(), f"on {runtime} a drill is neither run nor refused"
 
 
-@only_local  # the guard waits in the same way with containers
 def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, monkeypatch):
     signal_to = pids.send_signal
 

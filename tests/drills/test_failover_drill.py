@@ -24,7 +24,7 @@ from haop.operations.salvage import segments
 from haop.project import intent
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import MAJORS, RUNTIMES, only_local, require
+from tests.conftest import MAJORS, RUNTIMES, require
 from tests.schemas import validated
 from tests.support import Quiet
 
@@ -96,7 +96,6 @@ def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report:
     assert intent.read(shared.project) is None
 
 
-@only_local
 def test_partition_is_refused_on_local_runtime_without_changes(shared: Cluster) -> None:
     before, events = status.observe(shared).status, list(shared.project.events())
     reports = {*shared.project.state.glob("drills/*")}
@@ -122,7 +121,6 @@ def test_partition_is_refused_on_local_runtime_without_changes(shared: Cluster) 
      if major == MAJORS[-1] or staged[0] == "local" or staged[1] == "kill"],
     indirect=["runtime", "major"],
 )  # fmt: skip
-@pytest.mark.differs(15, cases="local-kill")  # pg_rewind and the control file
 @pytest.mark.sampled(cases="kill-18|partition")
 def test_each_fault_loses_no_write_and_redundancy_is_restored(
     folder: Path, runtime: str, major: int, fault: str
@@ -142,8 +140,6 @@ def test_each_fault_loses_no_write_and_redundancy_is_restored(
         assert support.streaming(cluster).last_decision("db1").startswith(ways)
 
 
-@pytest.mark.every_engine
-@pytest.mark.repeated(10)
 def test_repeated_failovers_rejoin_with_and_without_rewind(shared: Cluster, repetition: int) -> None:
     before = support.primary_of(shared)
     fault = ("kill", "stop")[repetition % 2]
@@ -153,8 +149,6 @@ def test_repeated_failovers_rejoin_with_and_without_rewind(shared: Cluster, repe
     support.await_health(shared)
 
 
-@pytest.mark.every_engine
-@pytest.mark.differs("hosts")
 @pytest.mark.slow("hosts")
 def test_third_node_follows_the_new_primary(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
@@ -198,8 +192,7 @@ def test_every_lost_acknowledged_write_is_reported(folder: Path, runtime: str) -
         assert support.streaming(cluster).last_decision("db1").startswith("rewind")
 
 
-@pytest.mark.core
-@pytest.mark.differs("compose")  # the WAL is collected from a volume
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_unreplicated_wal_is_salvaged_and_reported(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         cut = CutStream(cluster, find("kill"), Quiet())
@@ -212,8 +205,8 @@ def test_unreplicated_wal_is_salvaged_and_reported(folder: Path, runtime: str) -
         assert history.load(history.find(cluster.project, history.LAST)).salvaged_bytes == report.salvaged_bytes
 
 
-@pytest.mark.core
 @pytest.mark.parametrize(("runtime", "fault"), UNAWARE, indirect=["runtime"])
+@pytest.mark.core
 def test_split_brain_of_unfenced_primary_is_detected(
     folder: Path, runtime: str, fault: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -243,7 +236,6 @@ def test_split_brain_of_unfenced_primary_is_detected(
         assert all(row.kept for row in lost), "each of them is in WAL that was kept"
 
 
-@only_local
 def test_commit_with_cancelled_syncrep_wait_is_not_acknowledged(folder: Path, runtime: str) -> None:
     """PostgreSQL reports success with a warning: the row is on the primary, and perhaps on no standby."""
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:

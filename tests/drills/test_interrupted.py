@@ -30,7 +30,7 @@ from haop.project import intent
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import SEED, only_local
+from tests.conftest import SEED
 from tests.failure_points import Timer, interrupt
 from tests.hints import follow_hints
 from tests.support import Quiet
@@ -143,8 +143,8 @@ def shop(runtime: str) -> Iterator[Shop]:
 
 
 @pytest.mark.parametrize("point", POINTS)
-@pytest.mark.differs("compose", cases="primary_paused|primary_fenced")  # Docker keeps the pause and the fence
 @pytest.mark.sampled(cases="recorded|paused|local-primary_fenced|promoted")
+@pytest.mark.runtimes("local", "compose")
 def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
     fault, at = POINTS[point]
     content = shop.order()
@@ -154,8 +154,7 @@ def test_a_drill_that_is_killed_at_a_named_point_is_healed(shop, point):
     shop.assert_healed(content)
 
 
-@pytest.mark.soak_only
-@pytest.mark.repeated(30)
+@pytest.mark.soak
 def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repetition: int) -> None:
     fault = shop.drills[(SEED + repetition) % len(shop.drills)]  # thirty repetitions cover every drill
     instant = Timer(random.Random(f"{SEED} {repetition}").random() * shop.length(fault))
@@ -166,7 +165,7 @@ def test_a_drill_that_is_killed_at_a_random_instant_is_healed(shop: Shop, repeti
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
-@pytest.mark.differs("compose", cases="-15")  # the fault is a partition
+@pytest.mark.runtimes("local", "compose")
 def test_sigint_or_sigterm_during_drill_prints_heal_command(shop: Shop, ending: signal.Signals) -> None:
     fault = "pause" if shop.cluster.project.spec.runtime == "local" else "partition"
     content = shop.order()  # the drill undoes this fault when it exits, before any heal
@@ -227,7 +226,7 @@ def test_a_heal_that_is_killed_is_completed_by_the_next(shop, at):
     kill_drill_and_heal(shop, at)
 
 
-@pytest.mark.soak_only
+@pytest.mark.soak
 def test_a_heal_that_is_killed_at_a_random_instant_is_completed_by_the_next(shop):
     kill_drill_and_heal(shop, LAST, Timer(random.Random(SEED).uniform(0, 2)))
 
@@ -261,7 +260,6 @@ def test_interrupted_drill_is_healed_first_and_only_after_confirmation(shop: Sho
     assert (nothing.exit_code, nothing.stdout) == (0, "nothing to repair: no drill or switchover was interrupted\n")
 
 
-@only_local  # the replication topology does not depend on the runtime
 def test_heal_repoints_standby_to_the_new_primary(folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def killed(*_: object) -> None:
         raise KeyboardInterrupt

@@ -24,7 +24,6 @@ from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.conftest import only_compose, only_local
 from tests.support import Quiet
 
 
@@ -118,8 +117,7 @@ def await_other_primary(cluster, old):
     )
 
 
-@pytest.mark.core
-@pytest.mark.differs("compose")  # HAProxy finds the nodes by name
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_failover_and_switchover_cost_one_reconnect(shop):
     def move(_):
         with guard_hold.hold(shop.project, "switchover"):
@@ -137,7 +135,6 @@ def test_failover_and_switchover_cost_one_reconnect(shop):
         support.await_health(shop, 90)
 
 
-@pytest.mark.differs("compose")
 @pytest.mark.slow("compose")
 def test_session_features_work_through_endpoint(shop):
     admin = shop.accounts.admin
@@ -192,7 +189,7 @@ def test_connection_waits_if_it_is_opened_just_after_the_primary_began_to_hang(s
     support.await_health(shop, 90)
 
 
-@pytest.mark.differs("compose")
+@pytest.mark.runtimes("local", "compose")
 def test_client_that_waits_for_an_answer_gets_an_error_if_the_endpoint_is_killed(shop):
     """Forwarding by the kernel would be faster, but would leave that client waiting."""
     sleeping = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
@@ -206,7 +203,6 @@ def test_client_that_waits_for_an_answer_gets_an_error_if_the_endpoint_is_killed
     await_routed_to(shop, primary)
 
 
-@only_local  # a container ends with its script
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_no_watcher_outlives_its_script(shop, number):
     script = support.local(shop).data.process("endpoint-replica")
@@ -222,7 +218,6 @@ def test_no_watcher_outlives_its_script(shop, number):
         up(shop, Quiet())
 
 
-@only_local  # the script is the same on both runtimes; its files are easier to reach
 def test_session_whose_report_was_lost_is_renewed(shop):
     state = shop.project.state / "local" / "endpoint" / "state"
     primary = support.primary_of(shop)
@@ -267,7 +262,6 @@ def test_login_warning_does_not_close_endpoint(shop):
         support.sql(shop, primary, f"ALTER ROLE {role} RESET default_text_search_config")
 
 
-@pytest.mark.differs("compose")
 @pytest.mark.slow("compose")
 def test_read_endpoint_prefers_streaming_standby(shop):
     primary, standby = support.primary_of(shop), support.standby_of(shop)
@@ -293,7 +287,6 @@ def test_connection_waits_without_primary(shop):
     support.await_health(shop, 90)
 
 
-@only_local  # the script is the same on both runtimes; local processes are easier to signal
 def test_no_waiting_connection_is_forgotten_if_haproxy_gets_little_processor_time(shop):
     primary = support.primary_of(shop)
     (server,) = (each for each in support.local(shop).data.process("endpoint").children() if each.name() == "haproxy")
@@ -312,7 +305,7 @@ def test_no_waiting_connection_is_forgotten_if_haproxy_gets_little_processor_tim
     support.await_health(shop, 90)
 
 
-@pytest.mark.differs("compose")  # another kind of fence
+@pytest.mark.runtimes("local", "compose")
 def test_fenced_node_gets_no_connections(shop):
     primary = support.primary_of(shop)
     with connect(shop) as before:
@@ -341,7 +334,6 @@ def test_endpoint_avoids_older_timeline_until_rebuild(shop):
     support.await_health(shop, 90)
 
 
-@pytest.mark.differs("compose")
 @pytest.mark.slow("compose")
 def test_guard_restarts_killed_endpoint_in_drill(haop, shop):
     done = haop("-C", str(shop.project.root), "drill", "run", "endpoint-killed", "--yes", "--json")
@@ -353,7 +345,6 @@ def test_guard_restarts_killed_endpoint_in_drill(haop, shop):
     assert "endpoint-restarted" in codes(shop)
 
 
-@only_local  # the script is the same on both runtimes; local processes are easier to signal
 def test_killed_haproxy_restarts_without_haop(shop):
     script = support.local(shop).data.process("endpoint-replica")
     (server,) = (child for child in script.children() if child.name() == "haproxy")
@@ -372,7 +363,7 @@ def test_drill_uses_endpoint_by_default(haop, shop, option, route):
     support.await_health(shop, 90)
 
 
-@only_compose
+@pytest.mark.runtimes("compose")
 def test_endpoint_hostnames_pass_verify_full(shop):
     await_routed_to(shop, support.standby_of(shop), read=True)
     ask = 'PGPASSWORD=$(cat /run/secrets/owner_password) psql -XAt -c "SELECT pg_is_in_recovery()" "%s"'
@@ -381,7 +372,7 @@ def test_endpoint_hostnames_pass_verify_full(shop):
     assert answers == ["f", "t"]
 
 
-@only_compose
+@pytest.mark.runtimes("compose")
 def test_a_client_of_another_network_is_rejected(shop):
     network, endpoint = f"{shop.project.spec.name}-other", stacks.container(shop, "endpoint")
     stacks.docker("network", "create", network)
@@ -423,7 +414,7 @@ def test_repeated_writes_to_standby_are_reported(shop):
         switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
 
 
-@pytest.mark.differs("compose")  # no container may be recreated
+@pytest.mark.runtimes("local", "compose")
 def test_adding_the_endpoint_and_then_a_node_needs_no_restart(folder, runtime, major):
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as first:
         config = first.project.root / "haop.toml"

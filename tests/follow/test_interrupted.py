@@ -13,7 +13,7 @@ from tests.compose import stacks
 from tests.failure_points import fail, interrupt
 from tests.follow.pair import pair_in
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 SET_UP = [
     "before haop.project.relation.write",

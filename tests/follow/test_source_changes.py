@@ -18,7 +18,7 @@ from tests.backup.test_offsite import docker_bridge, sync_offsite
 from tests.compose import stacks
 from tests.follow.pair import pair_in
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 BACKUP = "times = []\naccept_same_disk = true"
 
 

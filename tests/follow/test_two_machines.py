@@ -37,7 +37,7 @@ def alerts_of(machine):
         return {alert.name for each in (*early, *sampler.snapshot().findings) if (alert := alert_of(each))}
 
 
-@pytest.mark.core("compose")
+@pytest.mark.ci
 def test_follow_hand_over_lose_a_machine_and_get_it_back(folder):
     with pair_in(folder) as pair:
         first, second = pair.first, pair.second

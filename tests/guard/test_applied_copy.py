@@ -5,11 +5,9 @@ import shutil
 from haop.guard import process
 from haop.system.programs import spawn
 from tests import support
-from tests.conftest import only_local
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
 
-@only_local
 def test_failover_and_rejoin_work_without_haop_toml_env_and_stack(shop, folder):
     root, old = shop.project.root, support.primary_of(shop)
     names = ("haop.toml", ".env", "stack")

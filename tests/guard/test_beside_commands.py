@@ -50,8 +50,7 @@ def fail_over(shop):
     return await_primary(shop, but=old)
 
 
-@pytest.mark.core
-@pytest.mark.differs("compose")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_failover_during_a_question_outdates_its_plan(shop):
     promoted = []
 
@@ -114,8 +113,8 @@ def test_manual_failover_works_during_a_question(shop, haop):
     assert "another command has changed the cluster" in answered(shop, "down --volumes", answer, code=2)
 
 
-@pytest.mark.differs("compose")
 @pytest.mark.parametrize("point", ["after haop.operations.render.write", "before wait for every standby"])
+@pytest.mark.runtimes("local", "compose")
 def test_failover_during_up(shop, point):
     with suspended(shop, "up", point) as command:
         new = fail_over(shop)
@@ -124,8 +123,8 @@ def test_failover_during_up(shop, point):
     assert support.primary_of(shop) == new
 
 
-@pytest.mark.differs("compose")
 @pytest.mark.parametrize(("side", "state"), [("before", State.RUNNING), ("after", State.STOPPED)])
+@pytest.mark.runtimes("local", "compose")
 def test_standby_that_a_command_restarts_is_neither_promoted_nor_started(shop, side, state):
     standby = support.standby_of(shop)
     with suspended(shop, f"restart {standby}", f"{side} haop.engines.streaming.restart.stop_cleanly") as command:

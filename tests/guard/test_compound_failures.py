@@ -19,7 +19,6 @@ from haop.project import guard_hold, intent
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.conftest import only_compose
 from tests.guard.clients import Clients, clients
 from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
@@ -73,8 +72,8 @@ def recover_with_new_guard(cluster: Cluster, writers: Clients) -> None:
     assert intent.read(cluster.project) is None
 
 
-@pytest.mark.differs("compose", cases="fencing")  # a fence of a container has several steps
 @pytest.mark.parametrize("moment", ["fencing", "fenced", "promoting", "promoted"])
+@pytest.mark.runtimes("local", "compose")
 def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
         shop.runtime.kill(support.primary_of(shop))
@@ -83,8 +82,7 @@ def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: 
     assert not writers.lost()
 
 
-@pytest.mark.differs("compose")  # the salvaged WAL is a copy in the standby's volume
-@pytest.mark.core
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_failover_interrupted_after_salvage_is_completed_by_next_guard(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     with clients(shop) as writers, guard_that_dies(shop, "salvaged") as await_death:
@@ -98,8 +96,8 @@ def test_failover_interrupted_after_salvage_is_completed_by_next_guard(shop: Clu
     assert not writers.lost()
 
 
-@pytest.mark.differs("compose", cases="readmitted")  # the container's restart policy is still off
 @pytest.mark.parametrize("moment", ["readmitted", "started"])
+@pytest.mark.runtimes("local", "compose")
 def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
@@ -111,8 +109,8 @@ def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: st
     assert not writers.lost()
 
 
-@pytest.mark.differs("compose")  # Docker starts the nodes, not haop
 @pytest.mark.parametrize("moment", ["fenced", "promoted"])
+@pytest.mark.runtimes("local", "compose")
 def test_reboot_during_failover_loses_no_write(shop: Cluster, moment: str) -> None:
     """Docker restarts all containers, whatever their role was; local processes wait for a guard."""
     old = support.primary_of(shop)
@@ -127,7 +125,7 @@ def test_reboot_during_failover_loses_no_write(shop: Cluster, moment: str) -> No
     assert not writers.lost()
 
 
-@only_compose  # local processes have no memory limit
+@pytest.mark.runtimes("compose")  # local processes have no memory limit
 def test_out_of_memory_container_triggers_failover(shop: Cluster) -> None:
     # An exit within a second of a command may be caused by that command, and is left to Docker.
     time.sleep(1.5)

@@ -14,7 +14,7 @@ from haop.model.finding import Severity
 from haop.operations import status
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.guard.conftest import await_watching
 from tests.support import Quiet
 
@@ -33,8 +33,7 @@ def test_drill_is_conclusive_after_early_repair(shop: Cluster) -> None:
     assert verdict.result is not Result.INCONCLUSIVE, verdict
 
 
-@only_local  # the race is between the drill and the guard
-@pytest.mark.default_timings
+@pytest.mark.usefixtures("default_timings")
 def test_drill_is_in_progress_until_the_cluster_is_whole(runtime: str, folder: Path, haop: Haop, monkeypatch) -> None:
     project = support.make_project(folder / "shop", runtime=runtime, guard=True, durability="sync")
     seen, read_back = {}, DrillRun.read_back

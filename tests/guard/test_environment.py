@@ -17,7 +17,6 @@ from haop.operations import status
 from haop.postgres.binaries import installation
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_compose, only_local
 from tests.support import Quiet
 
 
@@ -85,7 +84,6 @@ def assert_reported_and_replaced(cluster, haop, reason):
     assert process.running_guard(cluster.project).pid != before.pid
 
 
-@only_local  # the same code starts the guard on both runtimes
 @pytest.mark.core
 def test_guard_inherits_environment_of_up(shared, folder, monkeypatch):
     wanted = {
@@ -110,7 +108,6 @@ def test_guard_inherits_environment_of_up(shared, folder, monkeypatch):
     assert "OTHER_TOKEN" not in found
 
 
-@only_local  # containers have their own binaries
 def test_up_replaces_guard_with_different_bindir(shared, monkeypatch):
     before = start_guard(shared)
     monkeypatch.setenv("HAOP_PG_BINDIR", str(installation(shared.project.spec.postgres).bindir))
@@ -120,27 +117,25 @@ def test_up_replaces_guard_with_different_bindir(shared, monkeypatch):
     assert psutil.Process(after.pid).environ()["HAOP_PG_BINDIR"] == os.environ["HAOP_PG_BINDIR"]
 
 
-@only_local  # see above
 def test_guard_without_postgresql_binaries_is_an_error(shared, haop, folder):
     start_guard(shared, HAOP_PG_BINDIR=str(folder))
     assert_reported_and_replaced(shared, haop, "does not have all of PostgreSQL's programs")
 
 
-@only_compose
+@pytest.mark.runtimes("compose")
 def test_a_guard_without_docker_is_an_error(shared, haop, folder):
     start_guard(shared, DOCKER_HOST=f"unix://{folder}/missing.sock")
     assert_reported_and_replaced(shared, haop, "Docker does not answer")
 
 
-@only_compose
-@pytest.mark.core("compose")
+@pytest.mark.runtimes("compose")
+@pytest.mark.ci
 def test_guard_with_wrong_docker_host_is_an_error(shared, haop, folder):
     with empty_docker(folder / "docker.sock") as address:
         start_guard(shared, DOCKER_HOST=address)
         assert_reported_and_replaced(shared, haop, "the guard's Docker has no running node")
 
 
-@only_local  # the lock file is the same on both runtimes
 def test_status_reports_guard_of_early_release(shared, haop):
     root, lock = str(shared.project.root), shared.project.state / "guard" / "lock"
     start_guard(shared)

@@ -16,7 +16,6 @@ from haop.project import guard_hold, losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.conftest import only_compose, only_local
 from tests.guard.clients import clients
 from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
@@ -42,13 +41,12 @@ def delete_data(cluster: Cluster, node: str) -> None:
     support.run_shell_on_node(cluster, node, 'until rm -rf "$PGDATA"/*; do :; done')  # the server is writing there
 
 
-@pytest.mark.core
-@pytest.mark.differs("compose")  # the fence acts on a container
 @pytest.mark.parametrize(
     "fault",  # on Compose, CI has the kill in a journey
-    [kill, *(pytest.param(fault, marks=pytest.mark.core("compose")) for fault in (stop_externally, hang, delete_data))],
+    [kill, *(fault for fault in (stop_externally, hang, delete_data))],
     ids=lambda fault: fault.__name__,
 )
+@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cluster, str], None]) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers:
@@ -69,7 +67,7 @@ def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cl
     assert "fenced" in events(shop, "guard failover")[-1] or fault is delete_data  # no data directory is left to fence
 
 
-@only_compose  # a process has no container
+@pytest.mark.runtimes("compose")  # a process has no container
 def test_removed_container_triggers_failover(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers:
@@ -80,8 +78,8 @@ def test_removed_container_triggers_failover(shop: Cluster) -> None:
     assert not writers.lost()
 
 
-@pytest.mark.core("compose")
-@only_compose  # local processes cannot be partitioned
+@pytest.mark.runtimes("compose")  # local processes cannot be partitioned
+@pytest.mark.ci
 def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers:
@@ -96,7 +94,7 @@ def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> No
     assert not writers.lost()
 
 
-@pytest.mark.differs("compose")  # the container must outlive the crash of a session
+@pytest.mark.runtimes("local", "compose")
 def test_failover_only_after_three_crash_restarts_in_a_minute(shop: Cluster) -> None:
     """Simulates the OOM killer: after a child process is killed, PostgreSQL restarts by itself."""
     old = support.primary_of(shop)
@@ -150,8 +148,8 @@ def test_standby_crash_then_primary_crash_loses_no_write(shop: Cluster) -> None:
     assert not writers.lost()
 
 
-@pytest.mark.differs("compose", cases="standby")  # the node that starts first cannot resolve the other's name
 @pytest.mark.parametrize("first", ["primary", "standby"])
+@pytest.mark.runtimes("local", "compose")
 def test_reboot_loses_no_write_in_any_start_order(shop: Cluster, first: str) -> None:
     """Simulates a reboot: all processes are killed, then one node and a new guard start."""
     old, standby = support.primary_of(shop), support.standby_of(shop)
@@ -230,7 +228,6 @@ def test_second_guard_refuses_to_start(shop: Cluster) -> None:
         assert f"process {there.pid}" in done.stderr
 
 
-@only_local  # two node scripts could run in one data directory; a container can start only once
 def test_guard_does_not_start_node_during_rebuild(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     standby, start = support.standby_of(shop), shop.runtime.start
 

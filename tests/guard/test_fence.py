@@ -14,7 +14,7 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
-@pytest.mark.differs("compose")  # the guard finds the server through Docker
+@pytest.mark.runtimes("local", "compose")
 def test_paused_guard_kills_server_on_fenced_data(shop: Cluster) -> None:
     old = support.primary_of(shop)
     guard_hold.pause(shop.project, None, "a test")

@@ -16,7 +16,7 @@ from tests.guard.events import await_event, events
 from tests.support import Quiet
 
 
-@pytest.mark.differs("compose")  # the fence marker must fit into a full volume
+@pytest.mark.runtimes("local", "compose")
 def test_full_disk_on_primary_fails_over_without_loss(runtime: str) -> None:
     if problem := skip_reason():
         pytest.skip(problem)

@@ -23,7 +23,7 @@ from tests.compose import stacks
 from tests.guard.conftest import await_primary
 from tests.guard.events import await_event, events
 
-pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.differs("compose")]
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @pytest.fixture(scope="module")
@@ -55,7 +55,7 @@ def problems(shop):
     return [each for each in status.observe(shop).findings if each.severity != "info"]
 
 
-@pytest.mark.parametrize("runtime", ["compose"], indirect=True, scope="session")
+@pytest.mark.runtimes("compose")
 class TestSecondRoute:
     @pytest.mark.parametrize("rule", ["drop", "reject with tcp reset", "tcp flags syn drop"])
     def test_primary_that_only_the_host_cannot_reach_stays(self, shop, haop, rule):
@@ -96,6 +96,7 @@ def backup_disk_away(shop, *, leaves_mount_point):
 
 
 @pytest.mark.parametrize("leaves_mount_point", [False, True])
+@pytest.mark.runtimes("local", "compose")
 def test_backups_return_with_their_disk(shop, haop, leaves_mount_point):
     expected = [f"backup is stopped: the disk of {repository(shop)} is not mounted, or that folder is gone"]
     service, listing = first_process(shop, "backup"), ("-C", str(shop.project.root), "backup", "list")
@@ -111,6 +112,7 @@ def test_backups_return_with_their_disk(shop, haop, leaves_mount_point):
     assert leaves_mount_point or await_event(shop, "guard restart")
 
 
+@pytest.mark.runtimes("local", "compose")
 def test_service_that_was_stopped_stays_stopped(shop):
     shop.runtime.stop("backup")
     time.sleep(6)
@@ -118,6 +120,7 @@ def test_service_that_was_stopped_stays_stopped(shop):
     shop.runtime.start(shop.sidecar("backup"))
 
 
+@pytest.mark.runtimes("local", "compose")
 def test_failed_service_stays_stopped_on_a_superseded_machine(shop, monkeypatch):
     assert failed_services._may_start(shop)
     monkeypatch.setattr(relation, "read", lambda _: SimpleNamespace(stage=relation.Stage.SUPERSEDED))

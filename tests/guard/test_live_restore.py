@@ -19,8 +19,7 @@ from tests.hosts import lab
 DOCKERD = ("bash", "-c", 'while sleep 0.2; do [ -e /run/off ] || dockerd --live-restore "$@"; done', "bash")
 
 
-@pytest.mark.matrix_only
-@pytest.mark.parametrize("runtime", ["compose"], indirect=True)
+@pytest.mark.runtimes("compose")
 def test_guard_fences_nothing_without_docker_and_fails_over_after_its_return(runtime, folder):
     if reason := hosts_skip_reason():
         pytest.skip(reason)

@@ -36,7 +36,6 @@ def shop(three: Cluster) -> Cluster:
     return without_guard(three)
 
 
-@pytest.mark.differs("compose", cases="guard")  # the reason is read from the container's log
 @pytest.mark.parametrize("by", ["guard", "up", "rejoin"])
 @pytest.mark.slow("compose")
 def test_standby_missing_wal_needs_rebuild(shop: Cluster, by: str) -> None:

@@ -18,7 +18,7 @@ from tests.postgres.test_salvage import damage
 from tests.soak import invariants
 
 
-@pytest.mark.differs("compose")  # Docker restarts the node before the guard sees it
+@pytest.mark.runtimes("local", "compose")
 def test_guard_reports_wal_lost_in_crash_recovery(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     guard_hold.pause(shop.project, None, "a test")

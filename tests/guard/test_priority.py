@@ -17,7 +17,7 @@ from haop.guard.loop import Guard
 from haop.system import priority
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.guard.conftest import await_healthy, await_primary
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only on Linux the guard raises its priority")
@@ -44,7 +44,6 @@ def postmaster(cluster: Cluster, node: str) -> psutil.Process:
     return psutil.Process(int((cluster.project.state / "local" / node / "data/postmaster.pid").read_text().split()[0]))
 
 
-@only_local  # containers are no children of the guard
 def test_guard_priority_is_not_inherited(haop: Haop, shop: Cluster) -> None:
     reported = json.loads(haop("-C", str(shop.project.root), "guard", "status", "--json").out)
     guard, got = psutil.Process(reported["pid"]), priority.Priority(**reported["priority"])
@@ -77,7 +76,6 @@ def test_scheduling_delay_is_reported_until_next_wakeup(monkeypatch: pytest.Monk
     assert lateness.seconds() == 0
 
 
-@only_local  # the same on containers
 def test_no_failover_on_timeout_while_machine_is_overloaded(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """The scheduling delay is faked: a machine that is really so busy would break the other tests."""
     monkeypatch.setattr(shop.runtime, "frozen", lambda _: False)  # the node only appears unresponsive

@@ -89,7 +89,7 @@ def test_primary_at_max_connections_is_degraded_without_failover(shop: Cluster, 
     assert support.primary_of(shop) == primary
 
 
-@pytest.mark.differs("compose")  # running containers get the new secrets
+@pytest.mark.runtimes("local", "compose")
 def test_changed_password_causes_no_failover_and_up_applies_it(shop: Cluster, haop: Haop) -> None:
     root, primary, env = str(shop.project.root), support.primary_of(shop), shop.project.root / ".env"
     kept = env.read_text()

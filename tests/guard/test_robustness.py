@@ -29,7 +29,7 @@ from haop.project import guard_hold, intent
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.guard.clients import clients
 from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
@@ -123,7 +123,6 @@ def test_no_failover_on_stale_observations(shop: Cluster, monkeypatch: pytest.Mo
     assert "no answer for 30 s" in events(shop, "guard failover")[-1]
 
 
-@only_local  # the loop is the same on both runtimes
 def test_actions_without_end_leave_the_lock_to_a_waiting_command(shop, monkeypatch):
     again, actions = CleanUp(support.primary_of(shop), 1), []
 
@@ -142,7 +141,6 @@ def test_actions_without_end_leave_the_lock_to_a_waiting_command(shop, monkeypat
                 assert len(actions) <= before + 1  # one may begin before the command waits
 
 
-@only_local  # the lock and the process are the same on both runtimes
 def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     project, before = shop.project, process.running_guard(shop.project)
     assert before
@@ -169,7 +167,6 @@ def guard_pids(cluster: Cluster) -> list[int]:
     return pids.running(process.argv(cluster.project)[1:], cluster.project.root)
 
 
-@only_local  # see above
 def test_frozen_guard_is_reported_and_replaced_by_up(shop: Cluster, haop: Haop) -> None:
     root, before = str(shop.project.root), process.running_guard(shop.project)
     assert before
@@ -217,7 +214,7 @@ def test_probe_loop_handles_sigterm_after_sigstop() -> None:
             child.kill()
 
 
-@pytest.mark.differs("compose")  # exits come from Docker's events
+@pytest.mark.runtimes("local", "compose")
 def test_probes_wake_guard_only_on_node_failure(shop: Cluster) -> None:
     process.stop(shop.project)
     until = threading.Event()

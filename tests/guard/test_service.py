@@ -23,7 +23,7 @@ from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.guard.events import events
 from tests.support import Quiet
 
-pytestmark = pytest.mark.parametrize("runtime", ["compose"], indirect=True, scope="session")
+pytestmark = pytest.mark.runtimes("compose")
 
 
 @pytest.fixture(scope="module", params=["service", "process"])

@@ -23,7 +23,7 @@ from haop.postgres.connection import connected
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.guard.clients import clients
 from tests.guard.events import events
 from tests.support import Quiet
@@ -103,7 +103,6 @@ def assert_failover_needs_accept_loss(shop: Cluster, old: str, standby: str, hao
     assert support.primary_of(shop) == standby
 
 
-@only_local  # the test above covers containers
 def test_guard_degrades_to_async_and_restores_sync(runtime: str) -> None:
     with (
         support.folder() as folder,
@@ -132,7 +131,6 @@ def test_guard_degrades_to_async_and_restores_sync(runtime: str) -> None:
         assert not writers.lost()
 
 
-@only_local  # the test signals WAL senders directly
 def test_frozen_wal_senders_do_not_block_commits(runtime: str) -> None:
     """Both sides report streaming until a timeout, so only flush progress shows the stall. The test passes the time."""
     with (

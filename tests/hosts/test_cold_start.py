@@ -11,8 +11,6 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.hosts.site import Clients, Site, machines
 
-pytestmark = pytest.mark.matrix_only
-
 
 @pytest.fixture(scope="module")
 def site():

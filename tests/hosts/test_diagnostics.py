@@ -29,8 +29,6 @@ from tests.conftest import require_hosts
 from tests.hosts.lab import hosts
 from tests.hosts.support import image
 
-pytestmark = pytest.mark.matrix_only
-
 MB = 2**20
 DISK_MB = 400  # the size of db1's disk
 DATA = layout(support.PATRONI_POSTGRES).data

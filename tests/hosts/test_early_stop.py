@@ -20,7 +20,7 @@ from tests.conftest import require_compose
 from tests.pooler.support import pooler_table
 from tests.releases.versions import append
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 DELAYS = (0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.2, 1.6, 2.4)
 SHORT_DELAYS = tuple(step / 100 for step in range(30))
 KILLED = 137

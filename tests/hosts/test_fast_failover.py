@@ -18,7 +18,7 @@ from tests import support
 from tests.hosts.site import Clients, Site, machines
 from tests.hosts.support import set_fast_failover
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 ENDED = "its key is deleted"
 
 

@@ -6,8 +6,6 @@ from haop.engines.patroni import etcd_members
 from tests import support
 from tests.hosts.site import Clients, Site, machines
 
-pytestmark = pytest.mark.matrix_only
-
 
 @pytest.fixture(scope="module")
 def site():

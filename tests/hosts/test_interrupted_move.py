@@ -32,8 +32,7 @@ def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(
     kill_and_complete(haop, folder, *POINTS[point])
 
 
-@pytest.mark.soak_only
-@pytest.mark.repeated(20)
+@pytest.mark.soak
 def test_a_move_that_was_killed_at_a_random_instant_is_completed_by_the_next(haop, folder, repetition):
     rng = random.Random(f"{SEED} {repetition}")
     instant = Timer(rng.uniform(0, 1.5), rng.choice(_SINCE))

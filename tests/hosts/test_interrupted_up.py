@@ -29,8 +29,7 @@ def test_the_next_up_completes_one_that_was_killed(haop, folder, point):
     kill_and_complete(haop, folder, *POINTS[point])
 
 
-@pytest.mark.soak_only
-@pytest.mark.repeated(20)
+@pytest.mark.soak
 def test_the_next_up_completes_one_that_was_killed_at_a_random_instant(haop, folder, repetition):
     instant = Timer(random.Random(f"{SEED} {repetition}").uniform(0.2, _UP_SECONDS))
     kill_and_complete(haop, folder, VERIFIED, elsewhere=repetition % 2, sooner=instant)

@@ -17,7 +17,7 @@ from tests.findings import assert_outcome, problems
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import monitored
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 COMMIT = "INSERT INTO t VALUES (1)"
 

@@ -1,13 +1,10 @@
 """`haop failover --accept-loss` on Patroni promotes the most complete copy."""
 
-import pytest
-
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose
 
 
-@pytest.mark.matrix_only
 def test_a_former_primary_of_an_earlier_timeline_is_not_promoted_over_a_standby(folder, haop):
     require_compose()
     with support.running(support.make_project(folder / "shop", runtime="hosts", nodes=3, durability="sync")) as shop:

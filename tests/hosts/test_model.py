@@ -57,7 +57,6 @@ WITHOUT = {
 }
 
 
-@pytest.mark.matrix_only
 @pytest.mark.parametrize("rules", WITHOUT.values(), ids=WITHOUT)
 @pytest.mark.slow
 def test_model_finds_a_bad_history_without_the_rule(rules):

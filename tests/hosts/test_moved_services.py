@@ -31,7 +31,7 @@ from tests.monitoring.support import docker_bridge_address, with_notify_urls
 from tests.pooler.support import answers, connect, pooler_dsn, pooler_table
 from tests.releases.versions import append
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 
 @contextmanager

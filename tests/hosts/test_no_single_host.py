@@ -23,7 +23,7 @@ from tests.hosts.site import Site
 from tests.hosts.support import image
 from tests.monitoring.receiver import Receiver
 
-pytestmark = [pytest.mark.matrix_only, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 PRIMARY, STANDBY = 5450, 5451
 END = "(solved|writes are not restored; ended): "

@@ -51,7 +51,7 @@ def containers(cluster: Cluster) -> dict[str, str]:
     return {each["Name"]: each["State"]["StartedAt"] for each in details}
 
 
-@pytest.mark.core("patroni")
+@pytest.mark.ci
 def test_up_twice_changes_nothing(haop: Haop, shop: Cluster) -> None:
     before = containers(shop)
     assert len(before) == 5, "three nodes, a member of etcd, a watcher"
@@ -96,13 +96,13 @@ def test_stale_down_pause_does_not_restart_running_primary(shop: Cluster, monkey
     assert support.sql(shop, primary, "SELECT pg_postmaster_start_time()") == started
 
 
-@pytest.mark.core("patroni")
+@pytest.mark.ci
 def test_the_standbys_replay_what_the_primary_writes(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", str(shop.project.root), "check")
     assert done.code == 0, done.out
 
 
-@pytest.mark.core("patroni")
+@pytest.mark.ci
 def test_a_switchover_moves_the_primary(haop: Haop, shop: Cluster) -> None:
     old = support.primary_of(shop)
     done = haop("-C", str(shop.project.root), "switchover", "--yes")
@@ -111,7 +111,7 @@ def test_a_switchover_moves_the_primary(haop: Haop, shop: Cluster) -> None:
     support.await_health(shop)
 
 
-@pytest.mark.core("patroni")
+@pytest.mark.ci
 def test_killed_primary_fails_over_before_its_lease_expires(haop: Haop, shop: Cluster) -> None:
     """This cluster is asynchronous, and Patroni salvages no WAL. `test_catalogue.py` shows that sync loses nothing."""
     old, config = support.primary_of(shop), shop.project.root / "haop.toml"
@@ -269,7 +269,7 @@ def test_doctor_finds_patroni_config_drift_and_up_reverts_it(haop: Haop, shop: C
     )
 
 
-@pytest.mark.core("patroni")
+@pytest.mark.ci
 def test_etcd_and_patroni_require_a_client_certificate(shop: Cluster) -> None:
     places = shop.project.spec.hosts
     assert places
@@ -332,7 +332,7 @@ def test_up_right_after_down_is_not_locked_out(haop: Haop, shop: Cluster) -> Non
     assert status.observe(shop).health is Health.HEALTHY
 
 
-@pytest.mark.core("patroni")
+@pytest.mark.ci
 def test_no_password_is_exposed(shop: Cluster, tmp_path: Path) -> None:
     secrets = shop.secrets
     passwords = {secrets.postgres_password, secrets.database_password, secrets.replication_password}

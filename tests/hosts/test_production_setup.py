@@ -26,8 +26,6 @@ from tests.conftest import require_hosts
 from tests.hosts.lab import Host, hosts
 from tests.hosts.support import Writer
 
-pytestmark = pytest.mark.matrix_only
-
 # A real watchdog would reset this machine. This device is a /dev/null in each host's mount namespace.
 WATCHDOG = "/dev/shm/watchdog"  # noqa: S108 - see above
 SCRIPTS = {

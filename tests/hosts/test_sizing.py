@@ -7,7 +7,6 @@ from tests import support
 from tests.conftest import require_compose, require_hosts
 from tests.hosts.lab import hosts
 
-pytestmark = pytest.mark.matrix_only
 _SIZED = {"shared_buffers", "max_wal_size", "max_slot_wal_keep_size"}
 
 

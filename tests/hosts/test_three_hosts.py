@@ -50,7 +50,7 @@ def lab(site: Site) -> tuple[Cluster, list[Host]]:
     return site.cluster, site.machines
 
 
-@pytest.mark.core("three-hosts")
+@pytest.mark.ci
 def test_up_ends_with_a_healthy_cluster_on_all_hosts(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     assert status.observe(cluster).health is Health.HEALTHY, "at once: also the first failure may be a bad one"
@@ -103,7 +103,7 @@ def test_doctor_finds_latency_closed_port_and_package_drift(haop: Haop, lab: tup
     support.await_health(cluster)
 
 
-@pytest.mark.core("three-hosts")
+@pytest.mark.ci
 def test_host_failure_loses_no_acknowledged_row(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     old = support.primary_of(cluster)
@@ -129,7 +129,7 @@ def test_host_failure_loses_no_acknowledged_row(haop: Haop, lab: tuple[Cluster, 
     support.await_health(cluster)
 
 
-@pytest.mark.core("three-hosts")
+@pytest.mark.ci
 def test_most_advanced_node_becomes_primary_after_loss_of_etcd(site):
     """The standby that stopped first lacks the last writes, and the first node of haop.toml has no data."""
     if site.primary == "db1":
@@ -149,7 +149,7 @@ def test_most_advanced_node_becomes_primary_after_loss_of_etcd(site):
     assert "choose primary" in site.ok("events")
 
 
-@pytest.mark.core("three-hosts")
+@pytest.mark.ci
 def test_a_standbys_host_gets_another_address_while_clients_write(site):
     primary = site.primary
     with Clients(site) as clients:
@@ -160,7 +160,7 @@ def test_a_standbys_host_gets_another_address_while_clients_write(site):
         assert (site.primary, clients.lost()) == (primary, set())
 
 
-@pytest.mark.core("three-hosts")
+@pytest.mark.ci
 def test_etcd_nospace_alarm_is_reported_and_doctor_clears_it(site):
     cluster = site.cluster
     ask = partial(client.request, cluster.engine.voters(), cluster.project.tls)
@@ -171,7 +171,7 @@ def test_etcd_nospace_alarm_is_reported_and_doctor_clears_it(site):
     site.await_health()
 
 
-@pytest.mark.core("three-hosts")
+@pytest.mark.ci
 def test_a_new_cluster_admits_only_its_hosts_and_its_operator(site):
     rules = site.sql("SELECT DISTINCT address FROM pg_hba_file_rules WHERE address LIKE '10.%' OR address = 'all'")
     operator = f"{site.machines[0].address.rpartition('.')[0]}.254"

@@ -26,7 +26,6 @@ FAULTS = (
 )
 
 
-@pytest.mark.matrix_only
 @pytest.mark.timeout(900)
 def test_check_fails_for_each_broken_promise(folder):
     require_compose()

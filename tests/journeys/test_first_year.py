@@ -14,8 +14,8 @@ from tests.journeys.steps import PROTECTED, adopt, turn_on_backups_and_alerts
 WITHOUT_HAOP = Expected(backups=False, alerts=False, status=2, findings=set())
 
 
-@pytest.mark.core("compose")
 @pytest.mark.timeout(900)
+@pytest.mark.ci
 def test_first_year(folder):
     require_compose()
     with with_miniflux(folder) as journey:

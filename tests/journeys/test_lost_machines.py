@@ -18,7 +18,7 @@ from tests.journeys.owner import Shell
 from tests.journeys.site import ALERT_SECONDS, COMPOSE_FILE, OLD, adopt, site_of, sql
 from tests.journeys.test_without_haop import IMAGE
 
-pytestmark = [pytest.mark.alone, pytest.mark.matrix_only, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
 
 NEW = "on-hosts"
 
@@ -149,7 +149,7 @@ def test_move_back_returns_the_service_with_every_write(site):
     assert json.loads(first.haop("status", "--json"))["cluster"] == OLD
 
 
-@pytest.mark.soak_only
+@pytest.mark.soak
 def test_move_of_5_gb_under_load_stops_writes_for_at_most_10_s(site):
     """The gap is the longest time between two commits of the application, by the server's clock."""
     first, pgbench = site.shells[0], ("pgbench", "--username=miniflux", "--host=db", "--no-vacuum", "miniflux")

@@ -123,7 +123,6 @@ def owner(home):
             docker("volume", "rm", volume)
 
 
-@pytest.mark.matrix_only
 @pytest.mark.timeout(1500)
 def test_owners_routines_give_the_same_data_as_a_plain_container(folder):
     require_compose()

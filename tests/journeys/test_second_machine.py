@@ -19,7 +19,7 @@ from tests.journeys.owner import Shell
 from tests.journeys.site import ALERT_SECONDS, COMPOSE_FILE, OLD, adopt, site_of, sql
 from tests.journeys.test_without_haop import IMAGE
 
-pytestmark = [pytest.mark.alone, pytest.mark.matrix_only, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
 
 
 @pytest.fixture
@@ -188,7 +188,7 @@ def promote_alone(shell):
     return answered_at
 
 
-@pytest.mark.soak_only
+@pytest.mark.soak
 def test_figures_at_5_gb_with_a_round_trip_of_40_ms(site):
     """All times are those of commits, and the two hosts have one clock."""
     (h1, h2), (first, second) = site.hosts, site.shells

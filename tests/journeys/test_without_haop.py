@@ -27,8 +27,8 @@ IMAGE = "postgres:18"
 ROOT = Path(__file__).parents[2]
 
 
-@pytest.mark.core("patroni")
 @pytest.mark.timeout(600)
+@pytest.mark.ci
 def test_stack_survives_without_haop_and_its_folder(folder):
     require_hosts()
     with lab.hosts(1, images(), DOCKERD) as (host,), Receiver(host.gateway).running() as receiver:

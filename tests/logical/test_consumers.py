@@ -32,9 +32,7 @@ def writing(ledger):
         writer.join()
 
 
-@pytest.mark.matrix_only
-@pytest.mark.every_engine
-@pytest.mark.differs("compose", "hosts")  # PostgreSQL 17; Patroni copies the slots
+@pytest.mark.runtimes("local", "compose", "hosts")
 def test_consumers_miss_no_row(haop, folder, runtime):
     require(18)
     nodes = 3 if runtime == "hosts" else 2

@@ -363,9 +363,6 @@ def test_table_has_every_alert():
     assert {*elsewhere, *(name for row in TABLE for name in row.titles)} == {alert.name for alert in ALERTS}
 
 
-@pytest.mark.matrix_only
-@pytest.mark.differs("compose", cases="no primary|dead guard|limits|failover|hazard")  # Prometheus
-@pytest.mark.differs("hosts", cases="paused|hazard")  # no guard gathers the facts
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: row.name)
 @pytest.mark.parametrize("runtime", [*RUNTIMES, "hosts"], ids="notify-{}".format, indirect=True, scope="session")
 def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):

@@ -24,7 +24,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, take_backup
-from tests.conftest import require
+from tests.conftest import both_majors, require
 from tests.guard.conftest import await_primary, await_watching
 from tests.monitoring.support import prometheus_of, series
 from tests.monitoring.test_alerts import ALERTS
@@ -67,9 +67,8 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
     return found
 
 
-@pytest.mark.core
-@pytest.mark.differs(15)  # other statistics views
-@pytest.mark.differs("compose")
+@pytest.mark.runtimes("local", "compose", core="local")
+@both_majors
 def test_scrape_has_every_metric_and_is_cheap(runtime: str, major: int) -> None:
     with cluster_with_all_metrics(runtime, major) as shop:
         assert_every_metric_has_a_series(shop)

@@ -28,8 +28,7 @@ def with_notify(cluster: Cluster, url: str) -> Cluster:
     return Cluster.of(load(root))
 
 
-@pytest.mark.core
-@pytest.mark.differs("compose")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_failover_is_notified_once_to_each_receiver_with_retry(runtime: str, haop: Haop) -> None:
     with support.folder() as folder, Receiver().running() as receiver, Receiver().running() as other:
         made = support.make_project(folder / "shop", runtime=runtime, guard=True)

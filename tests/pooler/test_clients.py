@@ -32,7 +32,6 @@ DEFAULT_PATH = '"$user", public'
 SERVERS = [("local", 15), ("compose", 15), ("compose", 17), ("compose", 18)]  # the local 18 has no TLS
 pytestmark = [
     pytest.mark.parametrize(("runtime", "major"), SERVERS, indirect=["runtime"], scope="module"),
-    pytest.mark.differs(15),  # the only case on processes
 ]
 
 
@@ -148,7 +147,6 @@ def test_statement_timeout_is_accepted_at_login(shop):
             assert b"SCRAM-SHA-256" in link.recv(1000)
 
 
-@pytest.mark.differs(17)  # PgBouncer 1.24 accepts options, but no search_path
 def test_options_are_accepted_from_1_20_on(shop):
     asked = address(shop, options="-c statement_timeout=300000 -c TimeZone=Asia/Tokyo")
     if version(shop) < (1, 20):
@@ -159,7 +157,6 @@ def test_options_are_accepted_from_1_20_on(shop):
         assert {value(link, "SHOW TimeZone") for _ in range(3)} == {"Asia/Tokyo"}
 
 
-@pytest.mark.differs(17)  # PgBouncer 1.24 accepts options, but no search_path
 def test_startup_search_path_is_kept_or_refused(shop):
     asked = address(shop, options="-c search_path=tenant")
     if version(shop) < (1, 26):

@@ -15,7 +15,7 @@ from haop.project import guard_hold
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import SEED, Haop, only_local
+from tests.conftest import SEED, Haop
 from tests.failure_points import Timer, suspended
 from tests.guard.conftest import await_healthy, await_watching
 from tests.pooler.support import answers, await_writes, clients, pooled, pooler_dsn
@@ -31,14 +31,13 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("victims", VICTIMS, ids=lambda victims: "_and_".join(sorted(victims)))
-@pytest.mark.differs("compose", cases="pooler|guard_and_haop")  # the pause's timer runs in the container
+@pytest.mark.runtimes("local", "compose")
 def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
     """The pooler is paused, the old primary is fenced, and no standby is promoted."""
     kill_switchover_under_load(shop, victims, "before haop.engines.streaming.members.Members.promote")
 
 
-@pytest.mark.soak_only
-@pytest.mark.repeated(20)
+@pytest.mark.soak
 def test_a_switchover_killed_at_a_random_instant_leaves_no_client_waiting(shop, repetition):
     instant = Timer(random.Random(f"{SEED} {repetition}").uniform(0, 0.3), since="after checkpoint")
     kill_switchover_under_load(shop, VICTIMS[repetition % len(VICTIMS)], r"after db\d follows", instant)
@@ -58,7 +57,6 @@ def kill_switchover_under_load(shop, victims, at, sooner=None):
     assert rows(shop) - before >= sum(client.written for client in writers)
 
 
-@only_local  # the test signals single processes
 def test_frozen_pgbouncer_does_not_block_switchover(haop: Haop, shop: Cluster) -> None:
     """The guard waits for the command."""
     await_healthy(shop)
@@ -72,7 +70,6 @@ def test_frozen_pgbouncer_does_not_block_switchover(haop: Haop, shop: Cluster) -
         await_writes(writers)
 
 
-@only_local  # see above
 def test_pgbouncer_is_restarted_by_and_exits_with_its_script(shop: Cluster) -> None:
     with clients(pooler_dsn(shop), 3) as writers:
         pgbouncer(shop).kill()

@@ -9,11 +9,10 @@ from haop.engines.base import ignore_event
 from haop.operations import failover
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_compose
 from tests.pooler.support import answers, connect, pooled, pooler_dsn
 
 
-@only_compose  # processes have no network to cut
+@pytest.mark.runtimes("compose")  # processes have no network to cut
 @pytest.mark.parametrize("stand_in", [None, "old-pgbouncer"])
 def test_query_to_a_lost_primary_fails_and_the_next_session_writes(runtime, stand_in):
     with pooled(runtime, postgres=15, stand_in=stand_in) as shop:

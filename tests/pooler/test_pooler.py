@@ -24,8 +24,6 @@ from tests.conftest import Haop
 from tests.pooler.support import await_writes, clients, connect, pooled, pooler_dsn
 from tests.support import Quiet
 
-pytestmark = pytest.mark.every_engine
-
 
 @pytest.fixture(scope="module")
 def shop(runtime: str) -> Iterator[Cluster]:
@@ -37,8 +35,7 @@ def switch_over(cluster: Cluster, *, force: bool = False) -> None:
     switchover.execute(cluster, switchover.plan(cluster, None), Quiet(), lambda *_: None, force=force)
 
 
-@pytest.mark.core
-@pytest.mark.differs("compose", "hosts")
+@pytest.mark.runtimes("local", "compose", "hosts", core="local")
 def test_switchover_causes_no_client_error(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop)) as writers:
@@ -50,7 +47,6 @@ def test_switchover_causes_no_client_error(shop: Cluster) -> None:
 
 
 @pytest.mark.parametrize("drill", ["switchover", "rolling-restart"])
-@pytest.mark.differs("hosts", cases="rolling-restart")
 @pytest.mark.slow("hosts")
 def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: str) -> None:
     old = support.primary_of(shop)
@@ -61,7 +57,6 @@ def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: 
     assert not [error for client in writers for error in client.errors]
 
 
-@pytest.mark.differs("hosts")  # Patroni's switchover
 @pytest.mark.slow("hosts")
 def test_open_transaction_blocks_switchover_unless_forced(shop: Cluster) -> None:
     old = support.primary_of(shop)
@@ -94,7 +89,6 @@ def test_forced_switchover_tolerates_already_ended_transaction(shop: Cluster, mo
     assert support.primary_of(shop) != old
 
 
-@pytest.mark.differs("hosts")
 @pytest.mark.slow("hosts")
 def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> None:
     if not shop.deployment.has_guard:
@@ -113,7 +107,6 @@ def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> No
     wait_until(lambda: leads_to(primary), deadline=60, waiting_for="the pooler to come back")
 
 
-@pytest.mark.differs("compose", "hosts")
 @pytest.mark.slow("hosts")
 @pytest.mark.slow("compose")
 def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:
@@ -155,7 +148,6 @@ def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
         up(shop, Quiet())
 
 
-@pytest.mark.differs("compose")  # the timer runs in the container
 @pytest.mark.slow("compose")
 def test_pooler_pause_times_out(shop: Cluster) -> None:
     with clients(pooler_dsn(shop), 3) as writers:
@@ -206,8 +198,8 @@ def test_invalid_pause_timeout_is_rejected(seconds: str) -> None:
         Pooler.from_table(Table("pooler", {"pause_timeout": seconds}), given=True)
 
 
-@pytest.mark.differs("compose", "hosts")  # the secrets are kept elsewhere
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_pooler_rejects_superuser_and_hides_credentials(shop: Cluster) -> None:
     admin = shop.accounts.admin
     with pytest.raises(psycopg.OperationalError):

@@ -26,7 +26,7 @@ from haop.postgres.connection import connected, query
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local, require
+from tests.conftest import Haop, require
 from tests.support import Quiet
 
 ODD_TABLES = """
@@ -101,10 +101,8 @@ def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
     support.sql(cluster, primary, f"DROP MATERIALIZED VIEW unseen; {gone}", database="shop")
 
 
-@pytest.mark.differs("compose", "hosts")  # the checks run in containers
-@pytest.mark.core
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) -> None:
     with odd_tables(shop) as expected:
         code, document = run_check(haop, shop, "--contents")
@@ -131,10 +129,8 @@ def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) ->
     assert tls == {"ok" if shop.runtime.tls else "skipped"}
 
 
-@pytest.mark.differs("compose", "hosts")  # the checks run in containers
-@pytest.mark.core
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_changed_byte_and_torn_page_on_standby_are_found(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     for name in ("changed", "torn", "whole"):
@@ -207,7 +203,6 @@ PRIVILEGES = {
 }  # fmt: skip
 
 
-@only_local  # the same statements, whatever runs the server
 @pytest.mark.parametrize("contents", [False, True], ids=["rows", "contents"])
 def test_small_tables_are_read_in_batches_and_compared_separately(shop: Cluster, contents: bool) -> None:
     primary = support.primary_of(shop)
@@ -227,7 +222,6 @@ def test_small_tables_are_read_in_batches_and_compared_separately(shop: Cluster,
     support.sql(shop, primary, "DROP SCHEMA many CASCADE", database="shop")
 
 
-@only_local  # the same statements, whatever runs the server
 def test_small_tables_are_read_without_parallel_workers(shop: Cluster) -> None:
     primary = support.primary_of(shop)
     make = "; ".join(f"CREATE TABLE many.t{number} AS SELECT {number} AS a" for number in range(100))
@@ -241,7 +235,6 @@ def test_small_tables_are_read_without_parallel_workers(shop: Cluster) -> None:
     support.sql(shop, primary, "DROP SCHEMA many CASCADE", database="shop")
 
 
-@only_local  # the same statements, whatever runs the server
 def test_unusual_table_names_are_compared(shop: Cluster, haop: Haop) -> None:
     primary = support.primary_of(shop)
     quoted = ['"{}"'.format(name.replace('"', '""')) for name in ODD_NAMES]
@@ -258,7 +251,6 @@ def test_unusual_table_names_are_compared(shop: Cluster, haop: Haop) -> None:
     support.sql(shop, primary, f"DROP SCHEMA {first} CASCADE; DROP SCHEMA {second} CASCADE", database="shop")
 
 
-@only_local  # the same statements, whatever runs the server
 def test_excess_privileges_of_replication_role_are_reported(shop: Cluster, haop: Haop) -> None:
     primary, role = support.primary_of(shop), shop.secrets.replication_user
     support.sql(shop, primary, "CREATE TABLE mine (a int); CREATE TABLE owned (a int)", database="shop")
@@ -303,7 +295,7 @@ def permissive(folder: Path, runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.differs("compose")  # the image has TLS, which a local build may lack
+@pytest.mark.runtimes("local", "compose")
 def test_replication_without_tls_is_reported(permissive: Cluster) -> None:
     shop = permissive
     if not shop.runtime.tls:
@@ -323,7 +315,6 @@ def test_replication_without_tls_is_reported(permissive: Cluster) -> None:
         wait_until(seen, deadline=30, waiting_for=f"the stream to be {wanted}", pause=0.1)
 
 
-@only_local  # locks and replay do not depend on the runtime
 def test_locked_table_and_paused_replay_are_reported(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE busy (a int); CREATE TABLE idle (a int)", database="shop")
@@ -347,8 +338,6 @@ def test_locked_table_and_paused_replay_are_reported(shop: Cluster, haop: Haop) 
     support.sql(shop, primary, "DROP TABLE busy, idle", database="shop")
 
 
-@pytest.mark.soak
-@only_local  # pgbench is installed with the local binaries; the runtime makes no difference
 def test_nothing_differs_on_a_busy_cluster(folder: Path, haop: Haop, runtime: str) -> None:
     major = require(15)
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:

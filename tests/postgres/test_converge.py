@@ -34,7 +34,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.conftest import only_compose, only_local, require
+from tests.conftest import require
 from tests.support import Quiet
 
 # The longest write outage of a switchover; generous, to allow for a busy machine.
@@ -166,7 +166,7 @@ CHANGES: dict[str, tuple[dict[str, str | None], ...]] = {
 DEFAULTS = {"max_connections": "100", "max_worker_processes": "8", "work_mem": "4MB", "shared_buffers": "128MB"}
 
 
-@pytest.mark.differs("compose")  # also a memory limit, which recreates the containers
+@pytest.mark.runtimes("local", "compose")
 def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
     for number, asked in enumerate(CHANGES[shop.runtime]):
         shop.set_parameters(**asked)
@@ -198,8 +198,6 @@ def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
     assert "max_connections 120 → " in audit
 
 
-@pytest.mark.differs("hosts")  # Patroni applies the settings
-@pytest.mark.every_engine("local")  # independent of the runtime
 @pytest.mark.slow("hosts")
 def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None:
     before = shop.start_times()
@@ -212,8 +210,6 @@ def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None
     assert shop.start_times() == before
 
 
-@pytest.mark.differs("hosts")  # Patroni applies the settings
-@pytest.mark.every_engine("local")  # independent of the runtime
 @pytest.mark.slow("hosts")
 def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
     before, (now,) = shop.start_times(), shop.setting_values("max_locks_per_transaction")
@@ -227,7 +223,6 @@ def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
     assert not named(shop.up(consent_not_expected), "restart-needed")
 
 
-@pytest.mark.differs("compose")  # the image's postgres checks the settings
 @pytest.mark.slow("compose")
 def test_invalid_setting_is_refused_without_changes(shop: Shop) -> None:
     conf = shop.root / "stack/postgresql.conf"
@@ -251,7 +246,6 @@ def test_shared_buffers_beyond_the_machine_stop_no_node(shop: Shop, command: str
     assert shop.start_times() == before
 
 
-@pytest.mark.differs("compose")  # Docker keeps restarting the standby
 @pytest.mark.slow("compose")
 def test_setting_that_prevents_startup_spares_primary(shop: Shop) -> None:
     primary = support.primary_of(shop.cluster)
@@ -290,7 +284,7 @@ def rotate_passwords(shop: Shop) -> None:
     support.add_special_characters(shop.root)
 
 
-@pytest.mark.differs("compose")  # running containers get the new secrets
+@pytest.mark.runtimes("local", "compose")
 def test_up_applies_new_passwords_from_env(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     old, before = logins(shop), shop.start_times()
     rotate_passwords(shop)
@@ -316,7 +310,6 @@ def _killed(*_: object) -> None:
     raise KeyboardInterrupt
 
 
-@pytest.mark.differs("compose")  # new containers get the new secrets
 @pytest.mark.slow("compose")
 def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None:
     old = logins(shop)
@@ -331,7 +324,6 @@ def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None
         assert [accepts(shop, node, login) for login in (*logins(shop), *old)] == [True] * 3 + [False] * 3
 
 
-@only_local  # containers have role names in their environment, so they would also need a restart
 def test_standbys_use_new_replication_role(shop: Shop) -> None:
     shop.edit(".env", r"^REPLICATION_USER=\w+", "REPLICATION_USER=follower")
     assert shop.up(consent_not_expected).health is Health.HEALTHY
@@ -353,7 +345,6 @@ def slots(shop: Shop, node: str) -> set[object]:
     return {name for (name,) in support.sql(shop.cluster, node, "SELECT slot_name FROM pg_replication_slots")}
 
 
-@pytest.mark.differs("compose")  # a volume is deleted
 @pytest.mark.slow("compose")
 def test_a_node_is_added_and_removed(shop: Shop) -> None:
     before = shop.start_times()
@@ -395,7 +386,7 @@ def test_a_node_is_added_and_removed(shop: Shop) -> None:
     assert not support.processes_in(shop.root / ".haop/local/db-3")
 
 
-@pytest.mark.differs("compose")  # Compose knows only the volumes of its file
+@pytest.mark.runtimes("local", "compose")
 def test_down_with_volumes_deletes_a_node_that_is_no_longer_in_haop_toml(runtime: str, folder: Path) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
         shop = Shop(cluster.project.root, runtime)
@@ -407,8 +398,6 @@ def test_down_with_volumes_deletes_a_node_that_is_no_longer_in_haop_toml(runtime
         assert cluster.runtime.state("db3").state is State.ABSENT
 
 
-@pytest.mark.differs("hosts")  # Patroni's engine has its own `up`
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
 def test_up_changes_owner_and_database(shop: Shop) -> None:
     cluster = shop.cluster
@@ -434,8 +423,6 @@ def test_up_changes_owner_and_database(shop: Shop) -> None:
     shop.edit("haop.toml", r'^(\[database\]\nname =) "\w+"', rf'\1 "{former.database}"')
 
 
-@pytest.mark.differs("hosts")  # Patroni chooses the synchronous standby
-@pytest.mark.every_engine("local")  # independent of the runtime
 @pytest.mark.slow("hosts")
 def test_up_switches_between_sync_and_async(shop: Shop) -> None:
     for durability, wanted in (("sync", True), ("async", False)):
@@ -450,7 +437,6 @@ def test_up_switches_between_sync_and_async(shop: Shop) -> None:
         assert str(names).replace('"', "") == (f"ANY 1 ({standby})" if wanted else "")
 
 
-@only_local  # independent of the runtime
 def test_up_changes_passwords_of_a_sync_cluster_whose_standby_is_down(shop: Shop) -> None:
     shop.edit("haop.toml", r'^durability = "\w+"', 'durability = "sync"')
     shop.up(consent_not_expected)
@@ -460,7 +446,6 @@ def test_up_changes_passwords_of_a_sync_cluster_whose_standby_is_down(shop: Shop
     shop.edit("haop.toml", r'^durability = "\w+"', 'durability = "async"')
 
 
-@pytest.mark.differs("compose")  # the port is a published one
 @pytest.mark.slow("compose")
 def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
     old = shop.cluster.project.spec.node("db2").port
@@ -470,10 +455,8 @@ def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
     shop.edit("haop.toml", r'^name = "db2"\nport = .*', f'name = "db2"\nport = {old}')
 
 
-@pytest.mark.differs("hosts")  # Patroni's engine has its own restart
-@pytest.mark.core
-@pytest.mark.every_engine("local")  # independent of the runtime
 @pytest.mark.slow("hosts")
+@pytest.mark.core
 def test_restart_single_all_and_rolling(shop: Shop) -> None:
     primary, standby = support.primary_of(shop.cluster), support.standby_of(shop.cluster)
 
@@ -508,7 +491,7 @@ def test_restart_single_all_and_rolling(shop: Shop) -> None:
     assert any(event.startswith("restart --rolling: ") for event in events)
 
 
-@only_compose
+@pytest.mark.runtimes("compose")
 def test_sidecar_is_added_reconfigured_and_removed(shop: Shop) -> None:
     shop.edit("haop.toml", r"^enabled = false(?= +# default)", "enabled = true")
     shop.edit(".env", r"^REDIS_PASSWORD=.*", "REDIS_PASSWORD=first")

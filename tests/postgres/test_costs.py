@@ -47,7 +47,7 @@ def test_hooks_of_features_import_nothing_that_only_some_commands_need() -> None
     assert {*NEVER_NEEDED, "cryptography"} & modules == set()
 
 
-@pytest.mark.differs("compose")  # counts the requests to Docker
+@pytest.mark.runtimes("local", "compose")
 def test_status(shop: Cluster, runtime: str) -> None:
     sample(shop)  # as the guard does
     found = costs.of(shop.project.root, "status")
@@ -58,7 +58,7 @@ def test_status(shop: Cluster, runtime: str) -> None:
     assert ("docker" in found.modules) == (runtime == "compose")
 
 
-@pytest.mark.differs("compose")  # counts the requests to Docker
+@pytest.mark.runtimes("local", "compose")
 def test_status_starts_no_program_in_the_endpoint(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, endpoint=True)) as cluster:
         sample(cluster)
@@ -69,7 +69,7 @@ def test_status_starts_no_program_in_the_endpoint(folder: Path, runtime: str) ->
     assert "cryptography" not in found.modules
 
 
-@pytest.mark.differs("compose")  # counts the requests to Docker
+@pytest.mark.runtimes("local", "compose")
 def test_switchover(shop: Cluster, runtime: str) -> None:
     old, new, begun = support.primary_of(shop), support.standby_of(shop), SYSTEM_CLOCK.now()
     found = costs.of(shop.project.root, "switchover", "--yes")
@@ -85,7 +85,7 @@ def test_switchover(shop: Cluster, runtime: str) -> None:
     assert not NEVER_NEEDED & {*found.modules}
 
 
-@pytest.mark.differs("compose")  # counts the requests to Docker
+@pytest.mark.runtimes("local", "compose")
 def test_failover(shop: Cluster, runtime: str) -> None:
     shop.runtime.kill(support.primary_of(shop))
     found = costs.of(shop.project.root, "failover", "--yes")

@@ -12,7 +12,6 @@ from haop.operations import failover
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_local
 from tests.support import Quiet
 
 # What a failed promotion leaves in pg_wal. $next is the timeline above the standby's, $at the end of its WAL.
@@ -95,7 +94,6 @@ def test_standby_with_a_placeholder_starts_without_a_primary_and_is_promoted(sho
     assert failover.execute(shop, None, lambda *_: None).node == standby
 
 
-@only_local  # the node script is the same in a container
 def test_empty_system_identifier_of_the_cluster_is_written_again(shop: Cluster) -> None:
     standby, identity = support.standby_of(shop), shop.project.state / "local/cluster/system_identifier"
     whole = identity.read_text()

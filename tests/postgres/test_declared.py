@@ -16,7 +16,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, cleaned_up, take_backup, with_repository
-from tests.conftest import Haop, only_compose, only_local, require
+from tests.conftest import Haop, require
 from tests.pooler.support import answers, pooler_table
 
 DECLARED = """
@@ -96,9 +96,8 @@ def sql(shop: Cluster, statement: str, database: str = "postgres") -> list[tuple
     return support.sql(shop, support.primary_of(shop), statement, database=database)
 
 
-@pytest.mark.differs("compose", "hosts")  # with init scripts
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_first_up_creates_isolated_databases_with_their_extensions(shop: Cluster, haop: Haop, runtime: str) -> None:
     assert ask(dsn(shop, haop, "-d", "My-wiki")) == ("user", "My-wiki", False)
     assert ask(dsn(shop, haop, "-U", "user", "--read")) == ("user", "My-wiki", True)
@@ -115,9 +114,8 @@ def test_first_up_creates_isolated_databases_with_their_extensions(shop: Cluster
     assert (checked.code, checked.out.count("user can connect to My-wiki")) == (0, 2), checked.out
 
 
-@pytest.mark.differs("compose", "hosts")  # the pooler's container gets the new secrets
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_up_adds_changes_passwords_and_never_drops(shop: Cluster, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     later = '\n[[databases]]\nname = "later"\nowner = "reports"\n'
@@ -135,7 +133,7 @@ def test_up_adds_changes_passwords_and_never_drops(shop: Cluster, haop: Haop) ->
     assert ask(changed.replace("changed-password", "reports-password"), "SELECT current_database()") == ("later",)
 
 
-@only_compose  # only there psql can run in a container
+@pytest.mark.runtimes("compose")  # only there psql can run in a container
 def test_psql_in_a_container_has_the_password(shop: Cluster, folder: Path) -> None:
     for program in ("docker", "sh"):
         (folder / program).symlink_to(str(shutil.which(program)))
@@ -143,7 +141,6 @@ def test_psql_in_a_container_has_the_password(shop: Cluster, folder: Path) -> No
     assert done.out == "user|My-wiki|f\n", done.err
 
 
-@only_local  # the servers' catalogs decide, not the runtime
 def test_up_refuses_what_the_servers_contradict_and_creates_nothing(shop: Cluster, haop: Haop) -> None:
     sql(shop, "CREATE ROLE boss LOGIN SUPERUSER PASSWORD 'its-own'; CREATE ROLE deputy LOGIN IN ROLE boss")
     sql(shop, "CREATE DATABASE theirs OWNER boss")
@@ -169,7 +166,6 @@ def test_up_refuses_what_the_servers_contradict_and_creates_nothing(shop: Cluste
     sql(shop, "DROP DATABASE theirs")
 
 
-@only_local  # as above
 def test_check_and_doctor_examine_a_declared_role(shop: Cluster, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     check = (*where, "check", "--json", "--database", "My-wiki", "--username", "reports")
@@ -186,7 +182,6 @@ def test_check_and_doctor_examine_a_declared_role(shop: Cluster, haop: Haop) -> 
     assert "there is no database absent" in found
 
 
-@only_local  # one runtime is enough for what haop's own process decides
 def test_restored_table_and_copy_have_the_declared_roles(shop: Cluster, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     assert run(shop, "psql", "-d", "My-wiki", "-c", "CREATE TABLE pages AS SELECT 1").code == 0
@@ -209,7 +204,6 @@ def test_restored_table_and_copy_have_the_declared_roles(shop: Cluster, haop: Ha
         assert ask(dsn(copy, haop, "-d", "My-wiki"), "TABLE pages") == (1,)
 
 
-@only_local  # a rolling restart has tests on each runtime
 def test_one_up_loads_a_library_and_creates_its_extension(shop: Cluster, haop: Haop) -> None:
     config = shop.project.root / "haop.toml"
     text = config.read_text().replace('["pg_trgm"]', '["pg_trgm", "pg_stat_statements"]')

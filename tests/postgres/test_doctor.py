@@ -27,7 +27,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.support import Quiet
 
 # Findings that depend on the disk and memory of the test machine, not on the cluster.
@@ -116,10 +116,8 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
-@pytest.mark.differs("compose", "hosts")  # each deployment has checks of its own
-@pytest.mark.core
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) -> None:
     done = doctor(haop, shop, "--json")
     report = json.loads(done.out)
@@ -147,7 +145,7 @@ def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) 
         assert secret not in shown.out + done.out
 
 
-@pytest.mark.differs("compose")  # the secrets are in another folder
+@pytest.mark.runtimes("local", "compose")
 def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: Haop) -> None:
     primary, standby, root = support.primary_of(shop), support.standby_of(shop), shop.project.root
     on_primary = {
@@ -235,7 +233,6 @@ def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: H
     support.run_shell_on_node(shop, standby, 'rmdir "$PGDATA.clone"; chmod 700 "$PGDATA"')
 
 
-@only_local  # PostgreSQL's own behaviour, and it takes six restarts
 def test_lower_max_connections_on_standby_pauses_replay_and_is_reported(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     set_all(shop, primary, max_connections="150")
@@ -255,7 +252,7 @@ def test_lower_max_connections_on_standby_pauses_replay_and_is_reported(shop: Cl
     restart(shop, standby)
 
 
-@pytest.mark.differs("compose")  # also the restart policy of a fenced container
+@pytest.mark.runtimes("local", "compose")
 def test_stopped_nodes_are_reported_as_not_examined(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)

@@ -48,7 +48,7 @@ def assert_takes_writes(cluster):
     assert support.sql(cluster, support.primary_of(cluster), "SELECT txid_current()")
 
 
-@pytest.mark.differs("compose")
+@pytest.mark.runtimes("local", "compose")
 def test_failed_restart_starts_the_primary(shop):
     primary = support.primary_of(shop)
     assert fail(command(shop, "restart", primary), _STOPPED) == RUNS

@@ -62,7 +62,7 @@ def shop(shared: Cluster) -> Cluster:
     return shared
 
 
-@pytest.mark.core("local", "compose")
+@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_postgresql_refuses_to_start_on_fenced_data(fenced: tuple[Cluster, str, str]) -> None:
     cluster, old, _ = fenced
     support.run_shell_on_node(cluster, old, 'rm -f "$PGDATA/postmaster.pid"')
@@ -85,7 +85,7 @@ def test_postgresql_refuses_to_start_on_fenced_data(fenced: tuple[Cluster, str, 
     rejoin.rejoin(cluster, old, ignore_event)
 
 
-@pytest.mark.differs("compose")  # the server is another container on the volume
+@pytest.mark.runtimes("local", "compose")
 def test_server_on_fenced_data_is_reported_and_killed_by_rejoin(fenced: tuple[Cluster, str, str]) -> None:
     cluster, old, new = fenced
     with served_by_hand(cluster, old):
@@ -107,7 +107,7 @@ def test_server_on_fenced_data_is_reported_and_killed_by_rejoin(fenced: tuple[Cl
         assert cluster.engine.observe().streams(old)
 
 
-@pytest.mark.differs("compose")  # ContainerFence.open_for_reinstatement
+@pytest.mark.runtimes("local", "compose")
 def test_reinstated_primary_is_unfenced_and_keeps_its_settings(shop: Cluster) -> None:
     old = support.primary_of(shop)
     support.sql(shop, old, "ALTER SYSTEM SET work_mem = '6MB'")
@@ -119,7 +119,7 @@ def test_reinstated_primary_is_unfenced_and_keeps_its_settings(shop: Cluster) ->
     assert b"FENCED" not in (support.streaming(shop).data.read(old, _CONF) or b"")
 
 
-@pytest.mark.differs("compose")  # Docker restarts a container that exits
+@pytest.mark.runtimes("local", "compose")
 def test_reinstatement_fails_when_the_node_exits(shop: Cluster) -> None:
     old = support.primary_of(shop)
     members = support.streaming(shop)
@@ -134,7 +134,7 @@ def test_reinstatement_fails_when_the_node_exits(shop: Cluster) -> None:
     reinstate(members, old)
 
 
-@pytest.mark.core("local", "compose")
+@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_failover_and_up_kill_server_on_fenced_data(shop: Cluster) -> None:
     """The primary is started by hand after it was fenced and before any standby is promoted."""
     old = support.primary_of(shop)
@@ -160,8 +160,8 @@ def server_on_data(cluster: Cluster, node: str) -> object:
     return support.containers(cluster).stack.containers.servers(node)
 
 
-@pytest.mark.differs("compose", cases="stranded")  # Docker keeps restarting a stranded node
 @pytest.mark.parametrize("word", ["rewinding", "stranded", "damaged"])
+@pytest.mark.runtimes("local", "compose")
 def test_server_on_data_that_needs_rebuild_is_killed(shop: Cluster, word: str) -> None:
     """An interrupted pg_rewind has copied the primary's unfenced postgresql.auto.conf, so PostgreSQL would start."""
     old = support.primary_of(shop)

@@ -21,7 +21,7 @@ from haop.operations.up import up
 from haop.project import certificates, intent, load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_local, require, wheel
+from tests.conftest import require, wheel
 from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet
 
@@ -76,18 +76,16 @@ def test_stopped_primary_is_reported_as_no_primary(shop: Cluster) -> None:
     assert status.observe(shop).health is Health.NO_PRIMARY
 
 
-@pytest.mark.differs("compose", "hosts")  # the state comes from Docker and from etcd
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_stopped_cluster_is_reported_as_no_primary(shop: Cluster) -> None:
     support.crash(shop)
     found = await_finding(shop, "no-primary")
     assert (found.message, hint(found)) == ("no node answers", "haop up")
 
 
-@pytest.mark.differs("compose", "hosts")  # the container is frozen
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_paused_node_is_reported_as_unreachable(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.pause(standby)
@@ -96,8 +94,6 @@ def test_paused_node_is_reported_as_unreachable(shop: Cluster) -> None:
     assert "resume it: haop up" in hint(found)
 
 
-@pytest.mark.differs("hosts")  # Patroni's engine observes by itself
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
 def test_wrong_password_in_env_is_reported(shop: Cluster) -> None:
     env = shop.project.root / ".env"
@@ -113,7 +109,7 @@ def test_wrong_password_in_env_is_reported(shop: Cluster) -> None:
     assert "haop logs --node db1" in hint(found)
 
 
-@pytest.mark.differs("compose")  # the marker is read from a stopped container
+@pytest.mark.runtimes("local", "compose")
 def test_fenced_node_is_reported_until_rejoin(shop: Cluster) -> None:
     old = support.primary_of(shop)
     shop.runtime.kill(old)
@@ -272,7 +268,6 @@ def test_different_minor_versions_are_reported(folder: Path, monkeypatch: pytest
         assert up(shop, Quiet()).health is Health.HEALTHY
 
 
-@only_local  # with TLS, which containers always have, certificate verification rejects another cluster
 def test_other_cluster_on_node_port_is_reported_as_foreign(shop: Cluster, folder: Path) -> None:
     # A copied project that was reinitialised: it has the same passwords, so haop can log in, and no CA.
     major = shop.project.spec.postgres
@@ -330,7 +325,6 @@ def test_unsatisfied_sync_replication_is_reported(folder: Path, runtime: str) ->
         assert_up_repairs(cluster)
 
 
-@only_local  # every official image has TLS
 def test_build_without_tls_is_reported_as_info(shop: Cluster) -> None:
     if shop.runtime.tls:
         pytest.skip("this machine's newest PostgreSQL has TLS")
@@ -341,7 +335,7 @@ def test_build_without_tls_is_reported_as_info(shop: Cluster) -> None:
     assert support.sql(shop, "db1", "SHOW listen_addresses") == [("127.0.0.1",)]
 
 
-@pytest.mark.differs("compose")  # the certificates name the services
+@pytest.mark.runtimes("local", "compose")
 def test_clients_and_standbys_use_verified_tls(folder: Path, runtime: str) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, postgres=require(15, runtime))
     with support.running(made) as cluster:

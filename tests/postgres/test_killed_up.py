@@ -92,15 +92,14 @@ def assert_converged(cluster: Cluster) -> None:
             assert link.execute("SELECT count(*), sum(id) FROM kept").fetchall() == [(ROWS, ROWS * (ROWS + 1) // 2)]
 
 
-@pytest.mark.differs("compose", cases="cloning_and")  # containers outlive the killed command
 @pytest.mark.parametrize("point", POINTS)
+@pytest.mark.runtimes("local", "compose")
 def test_up_killed_at_a_named_point_is_completed_by_the_next(folder, runtime, point):
     boot, what, converge = POINTS[point]
     kill_and_complete(folder, runtime, what, at=(boot, converge))
 
 
-@pytest.mark.soak_only
-@pytest.mark.repeated(60)
+@pytest.mark.soak
 def test_up_killed_at_a_random_instant_is_completed_by_the_next(folder, repetition):
     """The repetitions alternate between the runtimes."""
     runtime, what = RUNTIMES[repetition % 2], CHANGES[repetition // 2 % len(CHANGES)]

@@ -24,9 +24,8 @@ from haop.postgres.connection import connected
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import endless_up, support
-from tests.conftest import only_local
+from tests.conftest import both_majors
 from tests.support import Quiet
-from tests.tiers.versions import OLDEST
 
 
 def states(cluster: Cluster) -> set[State]:
@@ -52,9 +51,8 @@ def test_concurrent_slot_creation_is_no_error(shared: Cluster) -> None:
             made.result()
 
 
-@pytest.mark.differs(OLDEST, cases="pg15-local")
-@pytest.mark.core("local", "user")
-@pytest.mark.every_engine
+@pytest.mark.core
+@both_majors
 def test_first_up_is_healthy_and_second_up_changes_nothing(folder: Path, runtime: str, major: int) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, nodes=3)
     with support.running(made) as cluster:
@@ -71,7 +69,7 @@ def test_first_up_is_healthy_and_second_up_changes_nothing(folder: Path, runtime
         assert after == before
 
 
-@pytest.mark.differs(OLDEST, cases="pg15-local")  # the control file has a layout for each version
+@both_majors
 def test_new_standby_does_not_start_in_backup_recovery(folder: Path, runtime: str, major: int) -> None:
     """Otherwise it may never record its replay position, and later follow a primary from which it has diverged."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
@@ -80,10 +78,8 @@ def test_new_standby_does_not_start_in_backup_recovery(folder: Path, runtime: st
         assert not [message for message in said if "starting backup recovery" in message]
 
 
-@pytest.mark.differs("hosts", OLDEST, cases="pg15-hosts")  # Patroni's own `down`, with the oldest image's volume
-@pytest.mark.core("local", "compose")
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary, standby = support.primary_of(cluster), support.standby_of(cluster)
@@ -98,7 +94,6 @@ def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major:
         assert not [message for message in messages if "was not properly shut down" in message]
 
 
-@pytest.mark.every_engine
 def test_up_restarts_node_stopped_by_killed_command(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         for step in ("set up roles", "to stream"):
@@ -107,10 +102,8 @@ def test_up_restarts_node_stopped_by_killed_command(folder: Path, runtime: str) 
             assert progress.stopped
 
 
-@pytest.mark.differs("hosts", cases="pg18-hosts")  # Patroni and etcd recover by themselves
-@pytest.mark.core("local", "user")
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.core
 def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary = support.primary_of(cluster)
@@ -123,9 +116,8 @@ def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int)
         assert support.sql(cluster, support.standby_of(cluster), "SELECT answer FROM kept") == [(42,)]
 
 
-@pytest.mark.differs("compose", "hosts")  # each runtime deletes its own data
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_down_with_volumes_deletes_data_and_up_reinitialises(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         support.sql(cluster, support.primary_of(cluster), "CREATE TABLE gone AS SELECT 42 AS answer")
@@ -158,7 +150,7 @@ def shared_memory() -> set[int]:
     return {int(line.split()[0]) % 2**32 for line in lines}
 
 
-@pytest.mark.differs("compose")  # the node script traps signals in a container
+@pytest.mark.runtimes("local", "compose")
 def test_ctrl_c_stops_clone_and_next_up_completes(folder: Path, runtime: str) -> None:
     cluster = support.make_project(folder / "shop", runtime=runtime)
     argv = endless_up.argv(cluster.project.root)
@@ -202,7 +194,6 @@ def test_ctrl_c_leaves_no_clone_running(folder: Path, runtime: str, monkeypatch:
         support.destroy(cluster)
 
 
-@only_local
 def test_log_read_does_not_wait_for_starting_node(
     shared: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -34,7 +34,7 @@ def found(cluster, code):
     return [finding for finding in status.observe(cluster).findings if finding.code == code and finding.node == "db1"]
 
 
-@pytest.mark.differs("compose")  # the disk is a volume
+@pytest.mark.runtimes("local", "compose")
 def test_a_disk_that_fills_is_found_with_the_time_left(shop):
     assert not found(shop, "disk-short")
     trends.sample(shop)

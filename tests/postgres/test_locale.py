@@ -13,10 +13,8 @@ SELECT to_tsvector('spanish', '¿Vienes mañana?') @@ plainto_tsquery('spanish',
 """
 
 
-@pytest.mark.differs("compose", "hosts")  # the image has its own locales, and Patroni runs initdb
-@pytest.mark.core
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_search_finds_spanish_and_russian_words(shared):
     primary = support.primary_of(shared)
     support.sql(shared, primary, "CREATE DATABASE later")

@@ -15,17 +15,17 @@ from haop.operations.up import up
 from haop.project import losses
 from haop.system.waiting import wait_until
 from tests import support
+from tests.conftest import both_majors
 from tests.soak.damage import damage
 from tests.soak.invariants import reported_gaps
 from tests.support import Quiet
-from tests.tiers.versions import OLDEST
 
 
 def ignore_event(event: str, node: str) -> None:
     pass
 
 
-@pytest.mark.differs("compose")  # Docker keeps restarting the standby
+@pytest.mark.runtimes("local", "compose")
 def test_standby_ahead_of_primary_is_reported_and_its_wal_kept(shared: Cluster) -> None:
     """PostgreSQL ends crash recovery at the damaged record without an error."""
     old, standby = support.primary_of(shared), support.standby_of(shared)
@@ -78,7 +78,7 @@ def shop(runtime: str, major: int, folder: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.differs(OLDEST, cases="pg15-local")  # the node script reads the control file and WAL
+@both_majors
 def test_primary_refuses_to_start_with_less_wal_than_standby(shop: Cluster) -> None:
     """Otherwise the rows would be lost, and the standby would need a rebuild."""
     damage_sent_wal(shop, "db1", "db2", stop=False)
@@ -93,7 +93,8 @@ def test_primary_refuses_to_start_with_less_wal_than_standby(shop: Cluster) -> N
 
 
 # The image's programs read the WAL, and haop copies it from a volume.
-@pytest.mark.differs("compose", OLDEST, cases="pg15-compose")
+@pytest.mark.runtimes("local", "compose")
+@both_majors
 def test_wal_skipped_by_crash_recovery_is_reported_and_kept(shop: Cluster) -> None:
     """No standby had that WAL, and PostgreSQL treats the damage as the end of WAL. Reported once, not per crash."""
     support.sql(shop, "db1", "CREATE TABLE counted AS SELECT 1 AS one")

@@ -14,8 +14,6 @@ from tests.guard.conftest import await_watching
 from tests.pooler.support import connect, pooler_dsn, pooler_table
 from tests.releases.versions import baseline_exit_code, baseline_findings
 
-pytestmark = [pytest.mark.every_engine, pytest.mark.differs("hosts")]
-
 OWN = "haop_maintenance"
 
 
@@ -56,11 +54,13 @@ def copy_and_rename(cluster, name):
 
 
 @pytest.mark.parametrize("name", ["postgres", "template1", "shop"])
+@pytest.mark.runtimes("local", "hosts")
 def test_database_can_be_copied_and_renamed(shop, name):
     await_health(shop)  # its check leaves an idle server connection in the pooler
     copy_and_rename(shop, name)
 
 
+@pytest.mark.runtimes("local", "hosts")
 def test_client_of_the_pooler_still_prevents_a_drop(shop):
     with connect(pooler_dsn(shop)) as client:
         client.execute("SELECT")
@@ -69,10 +69,12 @@ def test_client_of_the_pooler_still_prevents_a_drop(shop):
     assert refused.value.code == psycopg.errors.ObjectInUse.sqlstate
 
 
+@pytest.mark.runtimes("local", "hosts")
 def test_application_cannot_connect_to_it(shop):
     assert sql(shop, f"SELECT has_database_privilege('shop', '{OWN}', 'CONNECT, CREATE, TEMPORARY')") == [(False,)]
 
 
+@pytest.mark.runtimes("local", "hosts")
 def test_database_of_an_ordinary_role_is_not_taken(shop):
     sql(shop, f"ALTER DATABASE {OWN} OWNER TO shop")
     with pytest.raises(HaopError, match="its owner is not a superuser"):
@@ -81,6 +83,7 @@ def test_database_of_an_ordinary_role_is_not_taken(shop):
     up(shop, support.Quiet())
 
 
+@pytest.mark.runtimes("local", "hosts")
 def test_sessions_use_postgres_without_it_until_up_creates_it(shop):
     sql(shop, f"ALTER DATABASE {OWN} IS_TEMPLATE false", "postgres")
     sql(shop, "GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO monitor", "postgres")  # as earlier releases do
@@ -92,6 +95,7 @@ def test_sessions_use_postgres_without_it_until_up_creates_it(shop):
     await_health(shop)
 
 
+@pytest.mark.runtimes("local", "hosts")
 def test_backup_failover_and_rewind_need_neither_postgres_nor_template1(shop, haop):
     def succeed(*arguments, code=0):
         done = haop("-C", str(shop.project.root), *arguments)

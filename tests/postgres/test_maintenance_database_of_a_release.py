@@ -10,10 +10,8 @@ from tests.postgres.test_maintenance_database import await_health, copy_and_rena
 from tests.releases.versions import CURRENT, append, baseline_exit_code, project_of, released, start
 
 
-@pytest.mark.every_engine
-@pytest.mark.differs("hosts")
-@pytest.mark.matrix_only
 @pytest.mark.timeout(900)
+@pytest.mark.runtimes("local", "hosts")
 def test_up_moves_the_sessions(runtime):
     with released("39f6837") as old, project_of(old, runtime) as project:
         append(project / "haop.toml", pooler_table(runtime))

@@ -21,9 +21,8 @@ from haop.operations.up import up
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local, require
+from tests.conftest import Haop, both_majors, require
 from tests.support import Quiet
-from tests.tiers.versions import OLDEST
 
 
 @pytest.fixture
@@ -85,7 +84,6 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
-@only_local
 def test_concurrent_starts_start_node_once(shop: Cluster) -> None:
     node = support.standby_of(shop)
     shop.runtime.stop(node)
@@ -96,8 +94,6 @@ def test_concurrent_starts_start_node_once(shop: Cluster) -> None:
     assert (home(shop, node) / "log").read_bytes()[before:].count(b":  haop: follow: ") == 1
 
 
-@pytest.mark.core("user")
-@only_local
 def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
     initialised = (home(shop, "db1") / "log").read_text().count("haop: initialise: ")
     assert initialised == 1
@@ -120,7 +116,6 @@ def test_first_node_runs_initdb_only_once(shop: Cluster) -> None:
     assert (home(shop, "db1") / "log").read_text().count("haop: initialise: ") == 1
 
 
-@only_local
 def test_interrupted_clone_is_cleaned_up_by_next_clone(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -133,7 +128,6 @@ def test_interrupted_clone_is_cleaned_up_by_next_clone(shop: Cluster) -> None:
     assert not (home(shop, standby) / "data" / "left-over").exists()
 
 
-@only_local
 def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 40000)")
@@ -155,8 +149,6 @@ def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
     support.sql(shop, primary, "DROP TABLE kept")
 
 
-@pytest.mark.core("user")
-@only_local
 def test_unknown_files_in_data_directory_are_refused_and_kept(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -168,7 +160,6 @@ def test_unknown_files_in_data_directory_are_refused_and_kept(shop: Cluster) -> 
     shutil.rmtree(data)
 
 
-@only_local
 def test_standby_follows_current_or_last_known_primary(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -181,7 +172,6 @@ def test_standby_follows_current_or_last_known_primary(shop: Cluster) -> None:
     await_streaming(shop, standby)
 
 
-@only_local
 def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     conf = support.applied_file(shop, "postgresql.conf")
@@ -214,7 +204,6 @@ def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
     conf.write_text(rendered)
 
 
-@only_local
 def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -229,7 +218,6 @@ def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
     support.delete_data(shop, standby)
 
 
-@only_local
 def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -256,7 +244,7 @@ def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     shutil.rmtree(hanging)
 
 
-@pytest.mark.differs(OLDEST)  # it reads the output of pg_rewind and pg_waldump
+@both_majors
 def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> None:
     with support.running(support.make_project(folder / "shop", postgres=require(major))) as shop:
         ((last,),) = support.sql(shop, "db1", "SELECT pg_logical_emit_message(true, 'test', 'on both')::text")
@@ -273,7 +261,6 @@ def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> N
         assert "WAL that only db1 had" in rejoin.rejoin(shop, "db1", ignore_event)
 
 
-@only_local
 def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """`sync` is faked, because a real disk cannot be made to fail on demand."""
     old, failing = support.primary_of(shop), shop.project.state / "failing"
@@ -292,7 +279,6 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
     support.delete_data(shop, old)
 
 
-@only_local
 def test_switchover_does_not_flush_the_whole_disk(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy disk that takes seconds. `sync` is faked, so that only single files can be flushed."""
     old, failing = support.primary_of(shop), shop.project.state / "no-syncfs"
@@ -304,9 +290,8 @@ def test_switchover_does_not_flush_the_whole_disk(shop: Cluster, monkeypatch: py
     assert shop.engine.observe().streams(old)
 
 
-@pytest.mark.core
 @pytest.mark.parametrize("how", ["by itself", "by up"])
-@only_local
+@pytest.mark.core
 def test_unfenced_old_primary_becomes_standby(shop: Cluster, how: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -370,7 +355,6 @@ def test_node_refuses_to_choose_between_two_primaries_on_one_timeline(folder: Pa
         assert (home(cluster, "db1") / "data" / "PG_VERSION").exists()
 
 
-@only_local
 def test_fence_marker_is_outside_data_directory_and_not_cloned(shop: Cluster) -> None:
     old, new = fail_over(shop)
     marker = home(shop, old) / "data.fence"
@@ -393,7 +377,6 @@ def foreign_data(cluster: Cluster, node: str, maker: Cluster) -> None:
     run((*argv, str(home(cluster, node) / "data")), run_as=support.local(cluster).run_as, cwd=Path("/"))
 
 
-@only_local
 def test_data_of_another_cluster_is_refused_by_the_script_and_by_up(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     foreign_data(shop, standby, shop)

@@ -19,7 +19,6 @@ from haop.cluster import Cluster
 from haop.system.privileges import RunAs
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_local
 
 _FOR_EVER = "DO $$ BEGIN LOOP PERFORM 1; END LOOP; END $$"
 
@@ -38,7 +37,6 @@ def symlinked_data(runtime: str, folder: Path) -> Iterator[tuple[Cluster, Path]]
         yield cluster, there
 
 
-@only_local
 def test_fence_kills_busy_backends_in_symlinked_data_directory(
     symlinked_data: tuple[Cluster, Path],
 ) -> None:

@@ -234,7 +234,7 @@ def test_project_files_writable_by_others_are_refused(folder: Path, uid: int) ->
         victim.kill()
 
 
-@pytest.mark.core("other-user")
+@pytest.mark.ci
 def test_root_drops_privileges_to_project_owner(folder: Path, other_user: dict[str, Any]) -> None:
     """The owner may have planted files to make root run, overwrite or disclose something."""
     cluster = support.make_project(folder / "shop")

@@ -5,7 +5,6 @@ import threading
 from haop.model.service import Endpoint
 from haop.postgres import settings
 from tests import support
-from tests.conftest import only_local
 
 START = """
     echo 'max_wal_senders = 22' >"$PGDATA/patroni.conf"
@@ -15,7 +14,6 @@ START = """
 """
 
 
-@only_local  # a query
 def test_half_written_settings_file_needs_no_restart(runtime, folder):
     """Patroni truncates postgresql.conf at each reload, and then writes it."""
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:

@@ -5,9 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests import support
-from tests.conftest import only_local
 
-pytestmark = [pytest.mark.matrix_only, only_local]
 _TRAP = """CREATE SCHEMA trap; CREATE FUNCTION trap.lower(text) RETURNS text LANGUAGE sql AS 'SELECT (1 / 0)::text';
     ALTER DATABASE shop SET search_path = trap, pg_catalog, "$user", public"""
 

@@ -14,9 +14,7 @@ from haop.cluster import Cluster
 from haop.operations import status
 from haop.project import load
 from tests import support
-from tests.conftest import Haop, only_local
-
-pytestmark = only_local
+from tests.conftest import Haop
 
 
 @pytest.fixture(scope="module")

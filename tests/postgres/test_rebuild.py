@@ -19,7 +19,7 @@ from haop.operations import rejoin
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.support import Quiet
 
 
@@ -82,7 +82,7 @@ def lose_slot(cluster: Cluster, standby: str) -> None:
     wait_until(lambda: support.sql(cluster, primary, lost), deadline=20, waiting_for="the slot to be lost")
 
 
-@pytest.mark.differs("compose")  # the WAL is copied from the volume, and deleted there
+@pytest.mark.runtimes("local", "compose")
 def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
     before = salvaged(shop)
     old, _ = diverge_and_fail_over(shop, "only-the-old-primary-knows-this")
@@ -110,7 +110,6 @@ def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
 
 
 @pytest.mark.core
-@only_local  # the CLI and the engine do not depend on the runtime here
 def test_standby_with_lost_slot_needs_rebuild(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     where = str(shop.project.root)
@@ -132,7 +131,7 @@ def test_standby_with_lost_slot_needs_rebuild(shop: Cluster, haop: Haop) -> None
     assert (event.outcome, event.node) == ("done", standby)
 
 
-@pytest.mark.differs("compose")  # ContainerFence.cancel_rebuild
+@pytest.mark.runtimes("local", "compose")
 def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     role = shop.secrets.replication_user
@@ -152,7 +151,7 @@ def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     assert restarts_automatically(shop, standby)
 
 
-@pytest.mark.differs("compose")  # the restart policy is part of the fence
+@pytest.mark.runtimes("local", "compose")
 def test_failed_rebuild_leaves_a_former_primary_fenced(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.kill(old)
@@ -167,7 +166,7 @@ def test_failed_rebuild_leaves_a_former_primary_fenced(shop: Cluster) -> None:
     assert b"FENCED by haop" in support.streaming(shop).data.read(old, PurePosixPath("postgresql.auto.conf"))
 
 
-@pytest.mark.differs("compose")  # ContainerFence.cancel_rebuild
+@pytest.mark.runtimes("local", "compose")
 def test_ctrl_c_before_the_clone_leaves_the_standby_with_its_data(shop: Cluster, monkeypatch) -> None:
     standby, start, starts = support.standby_of(shop), shop.runtime.start, []
     support.run_shell_on_node(shop, standby, 'touch "$PGDATA/before-ctrl-c"')
@@ -199,7 +198,6 @@ def test_guard_clones_a_standby_with_a_lost_slot_only_if_that_is_allowed(shop: C
     assert not members.data.has_file(standby, PurePosixPath("as-it-was"))
 
 
-@only_local  # tests the node script with planted files
 def test_rebuild_repairs_interrupted_rewind_and_keeps_old_primary_wal(shop: Cluster) -> None:
     before = salvaged(shop)
     old, new = diverge_and_fail_over(shop, "only-the-rebuilt-node-knew-this")
@@ -230,7 +228,7 @@ def start_primary(cluster: Cluster, node: str) -> bool:
     return True
 
 
-@pytest.mark.differs("compose")  # the marker and the restart policy outlive the command
+@pytest.mark.runtimes("local", "compose")
 def test_killed_rebuild_is_completed_by_up(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)")
@@ -271,7 +269,6 @@ RENAMES = {
 }
 
 
-@only_local  # tests the node script with files moved by hand
 def test_a_rebuild_interrupted_at_its_renames_is_completed_by_the_next_start(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     for state, (script, decision) in RENAMES.items():

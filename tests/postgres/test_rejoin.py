@@ -16,7 +16,6 @@ from haop.operations.up import up
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_local
 from tests.support import Quiet
 
 
@@ -73,7 +72,7 @@ def diverged_and_fenced(cluster: Cluster) -> tuple[str, str]:
     return old, new
 
 
-@pytest.mark.differs("compose")  # the reason is read from the container's log
+@pytest.mark.runtimes("local", "compose")
 def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None:
     """The obstacle to pg_rewind is detected before pg_rewind changes anything."""
     old, new = diverged_and_fenced(shop)
@@ -130,7 +129,7 @@ def test_repointed_standby_does_not_report_stale_decision(shop: Cluster) -> None
     assert support.streaming(shop).last_decision(standby) != "follows the primary; no restart was needed"
 
 
-@pytest.mark.differs("compose")  # `up` must not recreate or start a fenced container as it is
+@pytest.mark.runtimes("local", "compose")
 def test_up_rejoins_fenced_standby(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     support.streaming(shop).data.fence(standby)
@@ -139,7 +138,7 @@ def test_up_rejoins_fenced_standby(shop: Cluster) -> None:
     assert_replicates(shop, standby, "after_up")
 
 
-@pytest.mark.core("local", "compose")
+@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_fenced_primary_rejoins_by_rewind_and_loses_diverged_rows(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -166,7 +165,6 @@ def test_rejoin_works_with_unflushed_wal_on_primary(shop: Cluster) -> None:
     support.sql(shop, new, "DROP TABLE open")
 
 
-@only_local  # in a container the script ignores signals during a rewind, and `docker stop` waits
 def test_stop_waits_for_running_rewind(shop: Cluster, folder: Path) -> None:
     """`haop restart` and `down` stop nodes this way: an interrupted rewind would need a rebuild."""
     old, new = support.primary_of(shop), support.standby_of(shop)
@@ -199,7 +197,7 @@ def slow_rewind(bindir: Path, folder: Path) -> Path:
     return slow
 
 
-@pytest.mark.differs("compose")  # ContainerData.rejoining
+@pytest.mark.runtimes("local", "compose")
 def test_up_starts_primary_while_former_primary_waits_to_rejoin(shop: Cluster) -> None:
     """Docker keeps restarting the former primary: it is running, but `up` must not wait for it to accept writes."""
     old = support.primary_of(shop)

@@ -13,7 +13,6 @@ from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import with_repository
-from tests.conftest import only_local
 from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
 
 DIGEST = "SELECT count(*), sum(hashtext(t::text)) FROM {} AS t"
@@ -84,7 +83,6 @@ def test_incomplete_last_record_does_not_stop_the_node(shop):
     await_same(shop, "torn", new, old)
 
 
-@only_local  # the node script is the same in a container
 def test_wal_that_is_damaged_before_the_fork_needs_a_rebuild(fresh):
     """Recovery would end there, with later changes in the pages."""
     support.sql(fresh, "db1", "CREATE TABLE busy (pad text)")
@@ -103,7 +101,6 @@ def test_wal_that_is_damaged_before_the_fork_needs_a_rebuild(fresh):
     assert any(re.match(r"haop: pg_rewind is needed: the replay .* did not reach .* \(.+\)", line) for line in log)
 
 
-@only_local  # the node script is the same in a container
 def test_node_that_is_killed_between_replay_and_rewind_is_still_rewound(shop, folder):
     """After the replay its control file is that of a standby which can follow, but it has a file that its WAL lacks."""
     support.sql(shop, support.primary_of(shop), "CHECKPOINT")
@@ -131,7 +128,6 @@ def test_node_that_is_killed_between_replay_and_rewind_is_still_rewound(shop, fo
     assert support.sql(shop, old, "SELECT pg_relation_size('reused')") == [(8192,)]
 
 
-@only_local  # the node script is the same in a container
 def test_pg_wal_does_not_grow_with_the_failovers(shop):
     copies = "SELECT count(*) FROM pg_ls_waldir() WHERE length(name) = 24 GROUP BY right(name, 16) ORDER BY 1 DESC"
     support.sql(shop, support.primary_of(shop), "CREATE TABLE counted (n int)")
@@ -143,7 +139,6 @@ def test_pg_wal_does_not_grow_with_the_failovers(shop):
     assert support.sql(shop, old, copies)[0] == (4,)
 
 
-@only_local  # the node script is the same in a container
 def test_archive_that_was_down_for_many_failovers_gets_every_timeline(runtime, folder):
     """Its slot is on none of the new primaries, so nothing there shows that a receiver is away."""
     made = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "repository")

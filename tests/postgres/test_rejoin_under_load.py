@@ -5,7 +5,6 @@ import pytest
 from haop.errors import HaopError
 from haop.operations import rejoin
 from tests import disks, support
-from tests.conftest import only_local
 from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
 
 
@@ -31,7 +30,6 @@ def test_a_primary_killed_under_load_is_rewound(runtime, folder):
         assert support.run_shell_on_node(shop, "db1", 'find "$PGDATA/.." -maxdepth 1 -name "*.clone"') == ""
 
 
-@only_local  # the node script is the same in a container
 def test_segments_that_the_primary_removes_during_the_rewind_are_kept(runtime, folder):
     """Empty files simulate them: pg_rewind lists them, truncates its own copies, and fetches nothing."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, parameters=SETTINGS)) as shop:
@@ -43,7 +41,6 @@ def test_segments_that_the_primary_removes_during_the_rewind_are_kept(runtime, f
         await_rows(shop, "db1", 7)
 
 
-@only_local  # the node script is the same in a container
 def test_a_full_disk_only_postpones_the_rewind(runtime, folder):
     if problem := disks.skip_reason():
         pytest.skip(problem)

@@ -106,9 +106,8 @@ def salvage_directory(cluster: Cluster, node: str) -> str:
     return support.run_shell_on_node(cluster, node, 'ls -d "$PGDATA.lent" 2>/dev/null || true').strip()
 
 
-@pytest.mark.differs("compose")  # the WAL is copied between volumes
-@pytest.mark.core
 @pytest.mark.parametrize("wal_mb", [0, 60], ids=["one-segment", "several-segments"])
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_salvage_recovers_all_unreplicated_rows(shop: Cluster, wal_mb: int) -> None:
     old, standby = diverge(shop, wal_mb=wal_mb)
     events: list[str] = []
@@ -149,7 +148,7 @@ def test_salvage_logs_no_missing_file_errors(shop: Cluster) -> None:
     assert "cannot stat" not in said
 
 
-@pytest.mark.differs("compose")  # the volume is read through Docker
+@pytest.mark.runtimes("local", "compose")
 def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster) -> None:
     support.sql(shop, support.primary_of(shop), "CHECKPOINT")  # without pg_wal only that shows its timeline
     old, standby = diverge(shop)
@@ -252,10 +251,10 @@ def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
     )
 
 
-@pytest.mark.differs("compose", cases="in a page")  # the volume is read through Docker
 @pytest.mark.parametrize(
     ("where", "durability"), [("in a page", "sync"), ("at the head of a page", "async"), ("at once", "async")]
 )
+@pytest.mark.runtimes("local", "compose")
 def test_damaged_wal_is_reported_as_missing(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch, where: str, durability: str, haop: Haop
 ) -> None:
@@ -327,7 +326,7 @@ def test_wal_loss_is_audited_even_if_failover_is_killed(shop: Cluster) -> None:
     assert rejoin.rebuild(shop, old, support.Quiet())
 
 
-@pytest.mark.differs("compose")  # the copy is deleted from the standby's volume
+@pytest.mark.runtimes("local", "compose")
 def test_restart_removes_salvage_leftovers_from_standby(shop: Cluster) -> None:
     """haop was killed before the promotion, and the old primary came back instead."""
     standby = support.standby_of(shop)
@@ -408,7 +407,7 @@ def test_promotion_cleanup_keeps_operators_restore_command(shop: Cluster) -> Non
     support.sql(shop, primary, "SELECT pg_reload_conf()")
 
 
-@pytest.mark.differs("compose")  # history files are copied between volumes, too
+@pytest.mark.runtimes("local", "compose")
 def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: Path, runtime: str) -> None:
     """The dead primary is on a timeline that the standby has never seen."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3, postgres=18)) as cluster:
@@ -436,7 +435,7 @@ def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: P
         assert row_counts(cluster, "db1") == row_counts(cluster, "db2") == (3000, 3000)
 
 
-@pytest.mark.differs("compose")  # an empty volume is read through Docker
+@pytest.mark.runtimes("local", "compose")
 def test_wal_of_wiped_primary_is_reported_missing(folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The WAL of the earlier primary is replayed, but it is incomplete."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:

@@ -11,7 +11,6 @@ from haop.operations.up import up
 from tests import support
 from tests.pooler.support import connect, pooled
 
-pytestmark = pytest.mark.every_engine
 ROWS = 640  # of 100 kB: more than the kernel buffers on the way
 
 
@@ -35,18 +34,16 @@ def test_client_that_stops_reading_gets_its_whole_result_on_every_route(shop):
         assert [1 + sum(1 for _ in stream) for stream in streams] == [ROWS] * 3
 
 
-@pytest.mark.differs("hosts")  # Patroni has its own settings
-@pytest.mark.core
 @pytest.mark.slow("hosts")
+@pytest.mark.core
 def test_only_the_timeouts_of_standbys_differ_from_the_defaults_of_postgresql(shop):
     changed = "SELECT name FROM pg_settings WHERE name LIKE '%timeout' AND reset_val <> boot_val"
     with support.connect(shop, support.primary_of(shop), shop.accounts.application) as link:
         assert link.execute(changed).fetchall() == [("wal_receiver_timeout",)]
 
 
-@pytest.mark.differs("hosts")  # Patroni has its own settings
-@pytest.mark.core
 @pytest.mark.slow("hosts")
+@pytest.mark.core
 def test_logical_consumer_has_the_default_timeout_unless_the_operator_sets_one(shop):
     primary = support.primary_of(shop)
     place, secrets = shop.runtime.endpoint(primary), shop.secrets

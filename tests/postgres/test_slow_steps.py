@@ -77,7 +77,6 @@ def is_clone(process: psutil.Process) -> bool:
     return False
 
 
-@pytest.mark.matrix_only
 def test_slow_clone_outlasts_its_deadline_and_shows_progress(slow: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     fill = "CREATE UNLOGGED TABLE not_cloned AS SELECT repeat('x', 1000) FROM generate_series(1, 100000)"
     support.sql(slow, "db1", fill)  # 110 MB that no base backup has
@@ -119,8 +118,7 @@ def test_clone_that_loses_its_slot_names_the_limit(slow: Cluster) -> None:
             rebuild.result(120)
 
 
-@pytest.mark.differs("compose")  # Docker counts what a container writes
-@pytest.mark.every_engine
+@pytest.mark.runtimes("local", "compose")
 def test_runtime_sees_what_a_checkpoint_writes(shared: Cluster) -> None:
     primary = support.primary_of(shared)
 

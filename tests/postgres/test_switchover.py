@@ -24,7 +24,7 @@ from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.support import Quiet
 
 
@@ -88,12 +88,9 @@ def assert_nothing_lost(measured: Measurement) -> None:
     assert measured.unexpected == ()
 
 
-@pytest.mark.differs("compose", "hosts")  # Docker stops the primary; Patroni switches over
-@pytest.mark.core
-@pytest.mark.every_engine
-@pytest.mark.repeated(20)
 @pytest.mark.slow("hosts")
-def test_switchover_under_load_loses_no_write(shop: Cluster, repetition: int) -> None:
+@pytest.mark.runtimes("local", "compose", core="local")
+def test_switchover_under_load_loses_no_write(shop: Cluster) -> None:
     with load(shop) as measured:
         plan = switch(shop)
         assert support.primary_of(shop) == plan.new
@@ -119,8 +116,7 @@ def assert_rolled_back(shop: Cluster, note: Callable[[str, str], None], match: s
     assert_nothing_lost(measured())
 
 
-@pytest.mark.differs("compose")  # the control file is read from a stopped container
-@pytest.mark.core
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_candidate_missing_final_wal_is_not_promoted(shop: Cluster) -> None:
     """The candidate's stream is cut after it has caught up."""
     new = support.standby_of(shop)
@@ -133,7 +129,6 @@ def test_candidate_missing_final_wal_is_not_promoted(shop: Cluster) -> None:
     shop.runtime.stop(new)  # the next start restores its primary_conninfo
 
 
-@only_local  # decided by the engine, which does not know the runtime
 def test_lagging_candidate_aborts_switchover_without_changes(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(switching, "CATCH_UP_SECONDS", 0.5)
     monkeypatch.setattr(switching, "MAX_LAG_BYTES", 100_000)
@@ -154,7 +149,6 @@ def test_lagging_candidate_aborts_switchover_without_changes(shop: Cluster, monk
     assert intent.read(shop.project) is None
 
 
-@only_local
 def test_blocked_switchover_is_a_refusal_only_if_nothing_changed(shop: Cluster, haop: Haop, monkeypatch) -> None:
     monkeypatch.setattr(switching, "CATCH_UP_SECONDS", 0.1)
     monkeypatch.setattr(switching, "MAX_LAG_BYTES", -1)
@@ -178,7 +172,6 @@ def test_switchover_rolls_back_if_candidate_dies(shop: Cluster, runtime: str) ->
         assert up(shop, Quiet()).health is Health.HEALTHY, moment
 
 
-@only_local  # decided by the engine, which does not know the runtime
 def test_candidate_that_dies_after_promotion_stays_primary(shop: Cluster) -> None:
     plan = switchover.plan(shop, None)
 
@@ -194,7 +187,7 @@ def test_candidate_that_dies_after_promotion_stays_primary(shop: Cluster) -> Non
     assert_nothing_lost(measured())
 
 
-@pytest.mark.differs("compose")  # Docker stops and kills the primary
+@pytest.mark.runtimes("local", "compose")
 def test_switchover_rolls_back_if_primary_does_not_stop(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """A backend that ignores all signals blocks the clean shutdown forever."""
     old = support.primary_of(shop)
@@ -214,7 +207,6 @@ def freeze(cluster: Cluster, node: str, pid: int) -> None:
         run(("docker", "exec", "--user", "postgres", container, "sh", "-c", f"kill -STOP {pid}"))
 
 
-@only_local  # decided by the engine, which does not know the runtime
 def test_interrupted_switchover_rolls_back_immediately(shop: Cluster) -> None:
     plan = switchover.plan(shop, None)
 
@@ -230,7 +222,7 @@ def test_interrupted_switchover_rolls_back_immediately(shop: Cluster) -> None:
     assert_nothing_lost(measured())
 
 
-@pytest.mark.differs("compose")  # the restart policy outlives the command
+@pytest.mark.runtimes("local", "compose")
 def test_killed_switchover_is_resolved_by_up(shop: Cluster, runtime: str) -> None:
     """Simulates SIGKILL: no later step runs, and nothing is rolled back."""
     for moment in moments(runtime, "stopping", "stopped", "fenced", "promoting", "promoted"):
@@ -258,7 +250,6 @@ def killed_at(shop: Cluster, plan: Switch, moment: str) -> None:
             switchover.execute(shop, plan, Quiet(), kill)
 
 
-@only_local  # decided by the engine, which does not know the runtime
 def test_impossible_switchover_is_refused(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     with pytest.raises(Refused, match=f"{old} is already the primary"):
@@ -281,7 +272,7 @@ def test_impossible_switchover_is_refused(shop: Cluster) -> None:
         shop.runtime.resume(old)
 
 
-@pytest.mark.differs("compose")  # the file is read from a volume
+@pytest.mark.runtimes("local", "compose")
 def test_control_file_parser_matches_pg_controldata(shop: Cluster) -> None:
     name = support.standby_of(shop)
     shop.runtime.stop(name)

@@ -16,7 +16,6 @@ from haop.project import load
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import only_compose, only_local
 from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet
 
@@ -58,7 +57,7 @@ def create_external_tablespace(cluster: Cluster) -> Path:
     return where
 
 
-@pytest.mark.differs("compose")  # containers do not share the tablespace's path
+@pytest.mark.runtimes("local", "compose")
 def test_external_tablespace_is_reported_and_blocks_rebuild(shop: Cluster) -> None:
     where = create_external_tablespace(shop)
     standby = support.standby_of(shop)
@@ -73,7 +72,6 @@ def test_external_tablespace_is_reported_and_blocks_rebuild(shop: Cluster) -> No
         rejoin.rebuild(shop, standby, Quiet())
 
 
-@only_local  # containers do not share their files
 def test_standby_sharing_tablespace_directory_is_not_started(shop: Cluster) -> None:
     create_external_tablespace(shop)
     primary, standby = support.primary_of(shop), support.standby_of(shop)
@@ -83,7 +81,6 @@ def test_standby_sharing_tablespace_directory_is_not_started(shop: Cluster) -> N
     assert support.primary_of(shop) == primary
 
 
-@only_local
 def test_rewind_into_shared_tablespace_is_refused(shop: Cluster) -> None:
     create_external_tablespace(shop)
     old, new = support.primary_of(shop), support.standby_of(shop)
@@ -95,7 +92,7 @@ def test_rewind_into_shared_tablespace_is_refused(shop: Cluster) -> None:
     assert "outside of" in support.streaming(shop).exit_reason(old)
 
 
-@only_compose
+@pytest.mark.runtimes("compose")
 def test_container_with_external_tablespace_is_not_removed_or_recreated(shop: Cluster) -> None:
     create_external_tablespace(shop)
     primary = support.primary_of(shop)
@@ -117,7 +114,7 @@ def test_container_with_external_tablespace_is_not_removed_or_recreated(shop: Cl
     assert {node.name: containers.id(node.name) for node in shop.project.spec.nodes} == before
 
 
-@pytest.mark.differs("compose")  # the finding differs for containers
+@pytest.mark.runtimes("local", "compose")
 def test_setting_with_external_path_is_reported(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     support.sql(shop, standby, "ALTER SYSTEM SET ident_file = '/etc/elsewhere.conf'")

@@ -19,7 +19,7 @@ from haop.postgres.binaries import installation
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import MAJORS, OLDEST, only_compose, only_local, require
+from tests.conftest import MAJORS, OLDEST, require
 
 SETTINGS = {
     "shared_preload_libraries": "pg_stat_statements",
@@ -248,7 +248,6 @@ def test_doctor_names_tables_that_autovacuum_does_not_know(switched: Switched) -
     assert named() == []
 
 
-@only_local  # the guard does the same on Compose
 def test_guard_restores_the_counters_after_its_failover(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", guard=True)) as cluster:
         with session(cluster, "db1") as connection:
@@ -258,7 +257,7 @@ def test_guard_restores_the_counters_after_its_failover(folder: Path, runtime: s
         await_answer(cluster, "db2", COUNTED, True)
 
 
-@only_compose  # local nodes share their installation
+@pytest.mark.runtimes("compose")  # local nodes share their installation
 def test_dictionary_and_library_in_one_container_are_named(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         folders = dict(support.sql(cluster, "db1", "SELECT name, setting FROM pg_config()"))
@@ -285,8 +284,6 @@ def test_dictionary_and_library_in_one_container_are_named(folder: Path, runtime
                 connection.execute(use.encode())
 
 
-@pytest.mark.matrix_only  # CI has no pg_cron, and its jobs start on the minute
-@only_local  # the nodes have different ports, and a job stores that of the node which scheduled it
 def test_pg_cron_works_at_its_defaults_before_and_after_a_switchover(folder: Path, runtime: str) -> None:
     if not (installation(require(OLDEST)).bindir.parent / "lib" / "pg_cron.so").exists():
         pytest.skip(f"postgresql-{OLDEST}-cron is not installed")

@@ -17,7 +17,7 @@ from haop.cluster import Cluster
 from haop.drills import queries
 from haop.postgres.connection import BoundedConnection
 from tests import support
-from tests.conftest import Haop, only_local
+from tests.conftest import Haop
 from tests.support import Quiet
 
 ESCALATE = """
@@ -83,7 +83,6 @@ def is_superuser(cluster: Cluster) -> bool:
     return bool(found)
 
 
-@only_local  # the same statements, whatever runs the server
 @pytest.mark.parametrize("attack", ATTACKS.values(), ids=ATTACKS)
 def test_check_runs_no_owner_function_with_its_privileges(shop: Cluster, haop: Haop, attack: str) -> None:
     with owner(shop) as link:
@@ -120,7 +119,6 @@ def test_client_chosen_names_cannot_inject_log_lines_or_escapes(shop: Cluster, h
     assert "the data are gone" not in support.streaming(shop).exit_reason(support.primary_of(shop))
 
 
-@only_local  # the same statements, whatever runs the server
 def test_materialized_view_with_user_function_index_is_not_read(shop: Cluster, haop: Haop) -> None:
     with owner(shop) as link:
         link.execute("CREATE MATERIALIZED VIEW seen AS SELECT * FROM bait; CREATE INDEX ON seen ((a + evil(1)))")
@@ -130,7 +128,6 @@ def test_materialized_view_with_user_function_index_is_not_read(shop: Cluster, h
         assert not is_superuser(shop)
 
 
-@only_local  # the same statements, whatever runs the server
 def test_view_swapped_for_listed_table_is_not_read(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     listed = compare.list_tables
 
@@ -151,7 +148,6 @@ def test_view_swapped_for_listed_table_is_not_read(shop: Cluster, monkeypatch: p
         assert not is_superuser(shop)
 
 
-@only_local  # the same statements, whatever runs the server
 def test_table_renamed_during_check_is_reported(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     listed = compare.list_tables
 
@@ -167,7 +163,6 @@ def test_table_renamed_during_check_is_reported(shop: Cluster, monkeypatch: pyte
         assert bait.outcome is Outcome.NOT_COMPARED
 
 
-@only_local  # the same statements, whatever runs the server
 def test_database_marked_as_template_is_compared(shop: Cluster) -> None:
     with owner(shop) as attacker:
         attacker.execute("ALTER DATABASE shop IS_TEMPLATE true")
@@ -178,7 +173,6 @@ def test_database_marked_as_template_is_compared(shop: Cluster) -> None:
         assert "bait" in {reading.table.name for reading in found.readings}
 
 
-@only_local  # the same statements, whatever runs the server
 def test_a_table_that_takes_long_to_read_is_compared(shop: Cluster) -> None:
     with owner(shop) as link:
         link.execute("CREATE TABLE large AS SELECT a, repeat('x', 100) AS b FROM generate_series(1, 2000000) AS a")
@@ -186,7 +180,6 @@ def test_a_table_that_takes_long_to_read_is_compared(shop: Cluster) -> None:
         assert found.outcome is Outcome.OK, found.checks
 
 
-@only_local  # the same statements, whatever runs the server
 def test_no_index_can_be_created_between_inspection_and_read(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     read = compare.read
     refused: list[object] = []
@@ -206,7 +199,6 @@ def test_no_index_can_be_created_between_inspection_and_read(shop: Cluster, monk
         assert len(refused) == 2, "once a node"
 
 
-@only_local  # the same statements, whatever runs the server
 def test_drill_clients_can_only_append_to_ledger(shop: Cluster) -> None:
     primary, spec = shop.runtime.endpoint(support.primary_of(shop)), shop.project.spec
     with owner(shop) as link:
@@ -301,7 +293,6 @@ COMMANDS = (
 )  # fmt: skip
 
 
-@only_local  # the same statements, whatever runs the server
 @pytest.mark.parametrize(
     "extreme",
     [None, ("min_val", ""), ("max_val", "DESC")],

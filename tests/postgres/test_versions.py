@@ -35,7 +35,6 @@ def test_wal_of_an_unknown_version_is_refused() -> None:
         Wal(source, layout).end(Lsn(2**24 + 40))
 
 
-@pytest.mark.matrix_only
 @pytest.mark.parametrize("number", POSTGRES_VERSIONS)
 def test_row_agrees_with_the_programs(number: int, folder: Path) -> None:
     version, user, data = VERSIONS[number], preflight.choose_user(None, Path("/nonexistent")), folder / "own/data"

@@ -20,7 +20,6 @@ from haop.postgres.wal import UnreadableWalError, Wal, WalLayout, crc32c
 from haop.runtimes.local import preflight
 from haop.system.programs import run
 from tests import support
-from tests.tiers.versions import OLDEST
 
 SEGMENT, PAGE = 2**20, 8192
 
@@ -163,7 +162,6 @@ def test_wal_end_matches_pg_waldump_from_any_start(killed: tuple[Server, list[Ls
     assert all(found.has_record_at(at) for at in positions if at < last)
 
 
-@pytest.mark.soak
 def test_wal_end_matches_pg_waldump_after_truncation(killed: tuple[Server, list[Lsn]], tmp_path: Path) -> None:
     """Truncate within a header, a record or a page; the rest is zeros or old contents of a recycled segment."""
     server, positions = killed
@@ -300,7 +298,6 @@ def test_damage_is_found_when_next_segment_starts_within_long_record() -> None:
         assert Wal(reader(wal), layout).end(start) == last
 
 
-@pytest.mark.differs(OLDEST)  # each version has its own format of WAL
 @pytest.mark.parametrize("major", [15, 18])
 def test_crash_while_writing_leaves_no_wal_beyond_end(major: int) -> None:
     """A crash within a multi-page record, while other backends write theirs, does not count as damage."""

@@ -145,8 +145,8 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         assert rows(project) == [*range(1, 21)]
 
 
-@pytest.mark.differs("compose")  # each release has left other containers and volumes
 @pytest.mark.parametrize("commit", cases(pytest.mark.core, FIRST, SECOND, LAST))
+@pytest.mark.runtimes("local", "compose")
 def test_a_running_cluster_is_operated_and_restored(commit, runtime):
     operate_and_restore(commit, runtime)
 
@@ -176,7 +176,6 @@ def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
     operate_and_restore(commit, "hosts")
 
 
-@pytest.mark.matrix_only
 def test_endpoint_over_hosts_of_an_earlier_release_works_until_it_is_replaced():
     require_compose()
     with released(THIRD) as old, project_of(old, "hosts") as project, Receiver().running() as receiver:
@@ -200,7 +199,6 @@ def test_endpoint_over_hosts_of_an_earlier_release_works_until_it_is_replaced():
         wait_until(lambda: "proxy-here" in str(receiver.messages), deadline=180, pause=1, waiting_for="an alert")
 
 
-@pytest.mark.differs("compose", cases="4fa7e4e")  # a fence that a release left in a volume
 @pytest.mark.parametrize("commit", RELEASES)
 @pytest.mark.slow("compose")
 def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(commit, runtime):
@@ -219,7 +217,6 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
-@pytest.mark.differs("compose", cases="4fa7e4e")  # rclone runs in a container
 @pytest.mark.parametrize("commit", LATER)
 @pytest.mark.slow("compose")
 def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):

@@ -10,10 +10,8 @@ from tests.releases.versions import CURRENT
 SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
 
 
-@pytest.mark.differs("compose", "hosts")  # each deployment prints keys of its own
-@pytest.mark.every_engine
 @pytest.mark.timeout(1500)
-@pytest.mark.core
+@pytest.mark.runtimes("local", "compose", "hosts", core="local")
 def test_every_golden_key_is_printed(runtime):
     promised = golden.read(f"json-{runtime}") - SUPERSEDED
     assert promised

@@ -32,9 +32,8 @@ STATEMENTS = (
 )
 
 
-@pytest.mark.differs("compose", "hosts")  # with the containers, and Patroni's log
-@pytest.mark.every_engine
 @pytest.mark.slow("hosts")
+@pytest.mark.runtimes("local", "compose")
 def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime):
     parameters = {
         "log_statement": "all",

@@ -14,7 +14,6 @@ from haop.cluster import ENGINES
 from haop.features import FEATURES
 from haop.project import load
 from tests import support
-from tests.conftest import only_compose, only_local
 from tests.seams.echo.feature import CALLS
 from tests.seams.single import Single
 
@@ -29,13 +28,12 @@ def registered() -> Iterator[None]:
     del ENGINES["single"]
 
 
-@only_local
 @pytest.mark.usefixtures("registered")
 def test_custom_engine_and_sidecar_run_as_processes(folder: Path, runtime: str) -> None:
     run_every_command(folder, runtime)
 
 
-@only_compose
+@pytest.mark.runtimes("compose")
 @pytest.mark.usefixtures("registered")
 def test_custom_engine_and_sidecar_run_as_containers(folder: Path, runtime: str) -> None:
     run_every_command(folder, runtime)

@@ -7,7 +7,7 @@ from tests.disks import skip_reason
 from tests.soak import machine, soak
 from tests.soak.histories import History, Kind
 
-pytestmark = [pytest.mark.soak, pytest.mark.matrix_only, pytest.mark.timeout(3000)]
+pytestmark = pytest.mark.timeout(3000)
 
 
 @pytest.mark.parametrize(

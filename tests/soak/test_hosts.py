@@ -10,7 +10,7 @@ from tests.hosts.site import machines
 from tests.soak import hosts, soak
 from tests.soak.histories import History
 
-pytestmark = [pytest.mark.soak_only, pytest.mark.timeout(4000)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(4000)]
 
 
 @pytest.fixture(scope="module")

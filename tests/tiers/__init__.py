@@ -1,1 +1,1 @@
-"""Test selection: the tiers of tests/README.md. Begin with `plugin.py`."""
+"""How the tests are ordered, recorded and resumed. Begin with `plugin.py`."""

@@ -1,57 +1,79 @@
-"""The results of a long run, a line for each case, so that the next run can resume it."""
+"""The results of a long run, each with its commit, so that the next run goes on with what has not passed."""
 
 import json
-import os
-import shutil
+import re
 from collections import Counter, defaultdict
-from pathlib import Path
 
 import pytest
 
+from tests import checkout
+
+_NOT_RUN = "not run"
+
 
 class Journal:
-    def __init__(self, path, code):
-        self._path, self._code = path, code
+    """A pytest plugin. In a parallel run the workers choose the cases, and the main process records the results."""
+
+    def __init__(self, config):
+        self._path = config.option.resume
+        self._is_worker = hasattr(config, "workerinput")
+        described = checkout.git_text("describe", "--always", "--dirty", "--exclude=*", root=config.rootpath)
+        self._commit = described.strip() or "an unknown commit"
         self._reports = defaultdict(list)
+        self._collected = []
 
-    def passed(self):
-        """The cases whose last run on this code passed. A skipped case is tried again."""
-        return {case for case, entry in self._last().items() if entry["outcome"] == "passed"}
+    def pytest_itemcollected(self, item):
+        if bool(item.get_closest_marker("soak")) == (item.config.option.markexpr == "soak"):
+            self._collected.append(item.nodeid)
 
-    def _last(self):
-        return {entry["case"]: entry for entry in entries(self._path) if entry["code"] == self._code}
-
-    def pytest_sessionstart(self):
-        """Coverage that was measured on other code counts other lines."""
-        if (checkout := os.environ.get("HAOP_COVERAGE")) and not self._last():
-            shutil.rmtree(Path(checkout, ".coverage"), ignore_errors=True)
+    @pytest.hookimpl(trylast=True)  # after -k and -m
+    def pytest_collection_modifyitems(self, config, items):
+        if config.option.anew:
+            self._append(*({"case": _case(item.nodeid), "outcome": _NOT_RUN} for item in items))
+        passed = {case for case, entry in last_results(self._path).items() if entry["outcome"] == "passed"}
+        config.hook.pytest_deselected(items=[item for item in items if _case(item.nodeid) in passed])
+        items[:] = [item for item in items if _case(item.nodeid) not in passed]
 
     def pytest_runtest_logreport(self, report):
-        self._reports[report.nodeid].append(report)
-        if report.when != "teardown":
+        if self._is_worker:
             return
-        reports = self._reports.pop(report.nodeid)
-        outcomes = {each.outcome for each in reports}
-        entry = {
-            "case": report.nodeid,
-            "code": self._code,
-            "quick": "quick" in report.keywords,
-            "outcome": next(outcome for outcome in ("failed", "skipped", "passed") if outcome in outcomes),
-            "seconds": {each.when: round(each.duration, 2) for each in reports},
-        }
+        self._reports[report.nodeid].append(report)
+        if report.when == "teardown":
+            reports = self._reports.pop(report.nodeid)
+            outcomes = {each.outcome for each in reports}
+            outcome = next(outcome for outcome in ("failed", "skipped", "passed") if outcome in outcomes)
+            seconds = round(sum(each.duration for each in reports), 2)
+            self._append({"case": _case(report.nodeid), "outcome": outcome, "seconds": seconds})
+
+    def _append(self, *entries):
         with self._path.open("a") as file:
-            file.write(json.dumps(entry) + "\n")
+            file.write("".join(json.dumps(entry | {"commit": self._commit}) + "\n" for entry in entries))
 
     def pytest_sessionfinish(self, session, exitstatus):
-        if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.passed() and not session.config.option.markexpr:
-            print(f"\nnothing is left to run on this code; to begin again, delete {self._path}")
+        if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
             session.exitstatus = pytest.ExitCode.OK
 
     def pytest_terminal_summary(self, terminalreporter):
-        counts = Counter(entry["outcome"] for entry in self._last().values())
-        outcomes = ", ".join(f"{outcome} {count}" for outcome, count in sorted(counts.items()))
-        terminalreporter.write_line(f"all runs on this code: {outcomes or 'no case'}")
+        """All runs of the cases that exist today; the main process of a parallel run does not know them."""
+        if not self._collected:
+            return
+        results = last_results(self._path)
+        counts = Counter(_describe(results.get(case, {"outcome": _NOT_RUN})) for case in self._collected)
+        terminalreporter.section(f"all runs in {self._path}")
+        for description, count in counts.most_common():
+            terminalreporter.write_line(f"{count} {description}")
 
 
-def entries(path):
-    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+def _describe(entry):
+    return _NOT_RUN if entry["outcome"] == _NOT_RUN else f"{entry['outcome']} on {entry['commit']}"
+
+
+def _case(nodeid):
+    """Without the name of the group, which pytest-xdist appends."""
+    return re.sub(r"@[^@\]]*$", "", nodeid)
+
+
+def last_results(path):
+    """The last entry of each case. One that names no commit says nothing about any code, and is left out."""
+    entries = map(json.loads, path.read_text().splitlines() if path.exists() else ())
+    return {entry["case"]: entry for entry in entries if "commit" in entry}

@@ -3,11 +3,9 @@
 import pytest
 
 from haop.upgrade import databases
-from tests.conftest import only_local
 from tests.logical.support import LOGICAL, eventually, findings
 from tests.upgrade.support import current, haop, old_cluster, sql, to
 
-pytestmark = [pytest.mark.matrix_only, only_local]
 _BOUNDS = "SELECT tablename::text, cardinality(histogram_bounds::text::int[]) FROM pg_stats WHERE schemaname = 'public'"
 
 

@@ -10,14 +10,11 @@ import pytest
 from haop.upgrade import major, record, rehearsal
 from haop.upgrade.conversion import Target
 from tests import support
-from tests.conftest import only_local
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.hints import follow_hints
 from tests.logical.support import LOGICAL, eventually
 from tests.pooler.support import pooler_table
 from tests.upgrade.support import current, haop, old_cluster, programs, sql, to, upgrade
-
-pytestmark = [pytest.mark.matrix_only, only_local]
 
 
 @pytest.fixture(scope="module")

@@ -37,7 +37,6 @@ def three_hosts(folder):
 
 
 @pytest.mark.alone
-@pytest.mark.matrix_only
 def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
     """Prints the times; benchmarks, not tests, judge them."""
     with three_hosts(folder) as cluster:
@@ -71,7 +70,6 @@ def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
             assert "postgres-" not in on_node(cluster, node.name, 'ls "$PGDATA/.."')
 
 
-@pytest.mark.matrix_only
 def test_image_of_this_machine_is_sent_under_its_own_name_and_a_silent_host_refuses(folder):
     """The image is small, and the build on it is refused: test_minor.py has the whole upgrade."""
     require_hosts()

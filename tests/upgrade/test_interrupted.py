@@ -10,7 +10,6 @@ from tests.failure_points import fail
 from tests.hints import follow_hints
 from tests.upgrade.support import assert_contents, fill, haop, old_cluster, to, upgrade, writing
 
-pytestmark = pytest.mark.matrix_only
 OLD = {"local": 16, "compose": 15}
 BEFORE_START = ("rehearse", "clone db1;", "checkpoint", "stop db1", "stop the standbys", "convert")
 AFTER_START = ("start db1 with PostgreSQL 17", "make rough", "clone db2", "make statistics")
@@ -33,7 +32,6 @@ def shop(shared):
 
 
 @pytest.mark.parametrize("step", BEFORE_START)
-@pytest.mark.differs("compose", cases="convert")  # the data are moved within volumes
 @pytest.mark.sampled(cases="rehearse|convert")
 @pytest.mark.slow("compose")
 def test_failure_before_the_start_returns_to_the_old_version(shop, runtime, step):
@@ -52,8 +50,8 @@ def test_failure_before_the_start_returns_to_the_old_version(shop, runtime, step
         *(("fail", step) for step in AFTER_START if step not in SURVIVED),
     ],
 )
-@pytest.mark.differs("compose", cases="kill-(convert|start)")  # a job's container outlives haop
 @pytest.mark.sampled(cases="kill-(stop db1|convert|start)|fail-start")
+@pytest.mark.runtimes("local", "compose")
 def test_hints_complete_an_interrupted_upgrade(shop, runtime, how, step):
     with writing(shop) as ledger:
         code = -signal.SIGKILL if how == "kill" else 1
@@ -66,7 +64,6 @@ def test_hints_complete_an_interrupted_upgrade(shop, runtime, how, step):
     assert_contents(shop, 17)
 
 
-@pytest.mark.differs("compose")
 @pytest.mark.slow("compose")
 def test_other_commands_name_the_way_out_and_a_killed_return_is_completed(shop, runtime):
     with writing(shop) as ledger:

@@ -158,10 +158,7 @@ class Life:
             file.write(f"\n{text}\n")
 
 
-@pytest.mark.matrix_only
-@pytest.mark.differs("compose")
 @pytest.mark.slow("compose")
-@pytest.mark.repeated(5)
 @pytest.mark.timeout(1800)
 def test_application_works_after_every_step(runtime, repetition, folder, store: Store):  # noqa: F811
     (folder / "backups").mkdir()

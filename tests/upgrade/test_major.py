@@ -4,7 +4,6 @@ import pytest
 
 from haop.upgrade import record
 from tests import support
-from tests.conftest import only_compose, only_local
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.pooler.support import pooler_table
 from tests.upgrade.support import (
@@ -32,7 +31,6 @@ STEPS = [
 ]
 
 
-@pytest.mark.matrix_only
 @pytest.mark.parametrize(("runtime", "before", "after", "method"), STEPS, indirect=["runtime"])
 @pytest.mark.sampled(cases="15-16-dump|17-19-link|17-18-dump")
 def test_upgrade_with_300_tables_loses_nothing(runtime, before, after, method):
@@ -48,8 +46,8 @@ def test_upgrade_with_300_tables_loses_nothing(runtime, before, after, method):
         assert_contents(cluster, after)
 
 
-@pytest.mark.core("compose")
-@only_compose
+@pytest.mark.runtimes("compose")
+@pytest.mark.ci
 def test_upgrade_after_a_switchover_and_back(runtime):
     with old_cluster(runtime, 15, endpoint=True, guard=True, durability="sync") as cluster:
         haop(cluster, "switchover", "--yes")  # the new cluster begins on a lower timeline
@@ -73,8 +71,6 @@ def test_upgrade_after_a_switchover_and_back(runtime):
         assert {*ledger.before_longest_gap} <= kept < {*ledger.acknowledged, *kept}
 
 
-@pytest.mark.matrix_only
-@only_local
 def test_upgraded_cluster_fails_over_behind_its_pooler_and_frees_the_old_data(runtime):
     with old_cluster(runtime, 16, guard=True, nodes=3, tables=pooler_table(runtime)) as cluster:
         haop(cluster, "switchover", "--yes")

@@ -134,7 +134,6 @@ def assert_sorted(cluster):
     assert sql(cluster, stale) == []
 
 
-@pytest.mark.matrix_only
 def test_floating_tag_with_another_order(registry, floating):
     cluster, before = floating, starts(floating)
     assert "nothing is new" in haop(cluster, "upgrade").stdout
@@ -159,7 +158,6 @@ def test_floating_tag_with_another_order(registry, floating):
     assert upgrade(cluster)["plan"] is None
 
 
-@pytest.mark.matrix_only
 def test_indexes_are_not_forgotten(registry, floating):
     cluster, registry.image = floating, registry.new
     haop(cluster, "upgrade", "--yes", code=-9, interrupt=("kill", "rebuild the indexes"))
@@ -190,7 +188,6 @@ def test_own_steps_of_an_image_begin_where_its_lineage_expects(folder_name):
     assert Lineage(("a", "b"), base.steps + steps).is_built_on(base)
 
 
-@pytest.mark.matrix_only
 @pytest.mark.timeout(1200)  # it builds Patroni's image twice
 def test_patroni_follows_a_moved_tag_and_returns(registry):
     with with_words(registry.tag, "hosts") as cluster:
@@ -232,7 +229,6 @@ def test_patroni_follows_a_moved_tag_and_returns(registry):
         assert not {"upgrade-interrupted", "images-differ"} & findings(cluster)
 
 
-@pytest.mark.matrix_only
 def test_patroni_with_sidecars_takes_an_image_that_is_built_again(registry, folder):
     def variables(service):
         return current(cluster).runtime.containers(service).inspect(service)["Config"]["Env"]

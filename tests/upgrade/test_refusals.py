@@ -11,10 +11,9 @@ from haop.upgrade import rehearsal
 from haop.upgrade.conversion import Target
 from haop.upgrade.record import Programs
 from tests import support
-from tests.conftest import only_compose
 from tests.upgrade.support import fill, haop, old_cluster, sql
 
-pytestmark = only_compose
+pytestmark = pytest.mark.runtimes("compose")
 
 
 @pytest.fixture(scope="module")

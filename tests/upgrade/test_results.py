@@ -9,10 +9,7 @@ from haop.model.versions import VERSIONS
 from haop.upgrade import major, record, rehearsal, stored_results
 from haop.upgrade.conversion import Target
 from tests import support
-from tests.conftest import only_local
 from tests.upgrade.support import current, haop, old_cluster, programs, sql, to, upgrade
-
-pytestmark = [pytest.mark.matrix_only, only_local]
 
 PEOPLE = """CREATE EXTENSION pg_trgm; CREATE EXTENSION unaccent;
     CREATE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT public.unaccent($1)';

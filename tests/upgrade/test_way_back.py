@@ -6,10 +6,7 @@ from haop.errors import HaopError
 from haop.upgrade import major, record, rehearsal
 from haop.upgrade.conversion import Target
 from tests import support
-from tests.conftest import only_local
 from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, programs, sql, to, upgrade
-
-pytestmark = [pytest.mark.matrix_only, only_local]
 
 
 @pytest.fixture(scope="module")

@@ -2,14 +2,12 @@
 
 import os
 
-import pytest
 from hypothesis import HealthCheck, Phase, example, given, seed, settings
 from hypothesis import strategies as st
 
 from tests.conftest import SEED
 from tests.unit.simulation.events import EVENT_HANDLERS, recover, simulate
 
-pytestmark = pytest.mark.soak
 EXAMPLES = 20_000 if os.environ.get("HAOP_SOAK") else 400
 PAUSES = st.sampled_from((0.0, 0.125, 0.25, 0.375, 0.5, 0.75, 1.0, 2.0, 3.0, 6.0, 15.0, 30.0))
 # The events that begin most incidents get extra weight.

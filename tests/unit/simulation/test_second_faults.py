@@ -16,7 +16,6 @@ from tests.conftest import SEED
 from tests.unit.simulation.events import recover, simulate, wait_for
 from tests.unit.simulation.world import STEP
 
-pytestmark = pytest.mark.soak
 DURABILITIES = ("async", "sync", "strict")
 FIRST = [*product(("kill", "hang", "lose_the_disk", "break_server"), (0, 1))]
 SECOND = [*product(("kill", "lose_the_disk"), (0, 1, 2))]
