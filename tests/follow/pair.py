@@ -15,6 +15,8 @@ from tests.compose import stacks
 from tests.conftest import require_compose
 from tests.journeys.owner import Shell
 
+# For a test that counts lost commits: each table that autovacuum analyses is one more, also a table of the catalog.
+ONLY_OWN_COMMITS = {"autovacuum": "off"}
 _SSH = """#!/bin/sh
 if [ "$1" = -G ]; then exit; fi
 for last; do :; done

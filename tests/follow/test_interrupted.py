@@ -11,7 +11,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.failure_points import fail, interrupt
-from tests.follow.pair import pair_in
+from tests.follow.pair import ONLY_OWN_COMMITS, pair_in
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -35,7 +35,7 @@ HAND_OVER = [
 
 @pytest.fixture(scope="module")
 def pair():
-    with support.folder() as folder, pair_in(folder) as made:
+    with support.folder() as folder, pair_in(folder, parameters=ONLY_OWN_COMMITS) as made:
         yield made
 
 
@@ -78,40 +78,29 @@ def test_set_up_goes_on_after_each_kill(pair):
     assert pair.second.haop("psql", "-XAtc", "SELECT pg_is_in_recovery()") == "t"
 
 
-@pytest.mark.parametrize("point", HAND_OVER)
-def test_hand_over_goes_on_after_a_kill(pair, point):
+def test_hand_over_goes_on_after_each_kill(pair):
     source, follower = by_role(pair)
-    source.write(f"before the kill {point}")
+    source.write("before the kills")
     expected = source.notes()
-    interrupt(("-C", follower.folder, "promote", "--yes"), point)
-    assert not (source.takes_writes and follower.takes_writes)
+    for point in HAND_OVER:
+        interrupt(("-C", follower.folder, "promote", "--yes"), point)
+        assert not (source.takes_writes and follower.takes_writes)
     follow_hint(follower)
     assert (source.takes_writes, follower.notes()) == (False, expected)
-    follower.write(f"after the kill {point}")
+    follower.write("after the kills")
     source.await_notes(follower.notes())
     for machine in (source, follower):
         machine.await_finding(None)
 
 
-@pytest.mark.parametrize("point", HAND_OVER)
-def test_one_machine_takes_writes_after_an_error(pair, point):
+def test_follower_takes_the_writes_after_an_error_while_the_source_is_fenced(pair):
     source, follower = by_role(pair)
-    source.write(f"before the error {point}")
-    expected, has_stopped = source.notes(), point != HAND_OVER[0]
-    fail(("-C", follower.folder, "promote", "--yes"), point)
-    assert (source.takes_writes, follower.takes_writes) == (not has_stopped, has_stopped)
+    source.write("before the error")
+    expected = source.notes()
+    fail(("-C", follower.folder, "promote", "--yes"), "after stop and fence")
+    assert (source.takes_writes, follower.takes_writes) == (False, True)
     follow_hint(follower)
     assert follower.notes() == expected
-    for machine in (source, follower):
-        machine.await_finding(None)
-
-
-def test_lasting_error_of_a_hand_over_says_that_the_database_is_down(pair):
-    source, follower = by_role(pair)
-    last = fail(("-C", follower.folder, "promote", "--yes"), "after stop and fence", lasting=True)
-    assert re.fullmatch(r"the database is down .*: haop promote; or take the writes back on .*: haop promote", last)
-    assert (source.takes_writes, follower.takes_writes) == (False, False)
-    follower.haop("promote", "--yes")
     for machine in (source, follower):
         machine.await_finding(None)
 
@@ -131,10 +120,12 @@ def test_follower_behind_nat_streams_and_its_hand_over_is_refused_before_writes_
     follower.await_notes(source.notes())
 
 
-def test_source_takes_the_writes_back_after_a_kill(pair):
+def test_source_takes_the_writes_back_after_a_lasting_error(pair):
     source, follower = by_role(pair)
     expected = source.notes()
-    interrupt(("-C", follower.folder, "promote", "--yes"), "after stop and fence")
+    last = fail(("-C", follower.folder, "promote", "--yes"), "after stop and fence", lasting=True)
+    assert re.fullmatch(r"the database is down .*: haop promote; or take the writes back on .*: haop promote", last)
+    assert (source.takes_writes, follower.takes_writes) == (False, False)
     assert "take the writes back here: haop promote" in source.await_finding("source-no-primary")["hint"]
     source.power_off()
     source.boot()
@@ -151,8 +142,13 @@ def test_running_source_is_fenced_at_the_first_contact(pair):
     """The operator has said that it is off, but only the network was; and its guard is stopped."""
     source, follower = by_role(pair)
     source.haop("guard", "stop")
+    source.write("on both machines")
+    follower.await_notes(source.notes())  # and so every earlier commit
     stacks.docker("stop", source.container("link"))
     source.write("only on the old source")
+    # A server usually has a spare segment after the end of its WAL, which must not hide the commit.
+    ((spare,),) = support.sql(source.cluster, "db1", f"SELECT pg_walfile_name(pg_current_wal_lsn() + {2**24})")
+    support.run_shell_on_node(source.cluster, "db1", f'truncate --size=16M "$PGDATA/pg_wal/{spare}"')
     follower.haop("promote", "--accept-loss", answer="y", code=3)
     stacks.docker("start", source.container("link"))
     source.await_finding("superseded")

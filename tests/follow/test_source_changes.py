@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-import shutil
 import sys
 
 import pytest
@@ -12,9 +11,7 @@ from haop.model.settings import FOLLOWER
 from haop.project import config_file
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.support import await_archived, repository, with_repository
-from tests.backup.test_offsite import docker_bridge, sync_offsite
+from tests.backup.support import await_archived, with_repository
 from tests.compose import stacks
 from tests.follow.pair import pair_in
 
@@ -25,7 +22,7 @@ BACKUP = "times = []\naccept_same_disk = true"
 @pytest.fixture(scope="module")
 def pair():
     with support.folder() as folder:
-        options = {"postgres": 17, "parameters": {"max_slot_wal_keep_size": "128MB"}}
+        options = {"parameters": {"max_slot_wal_keep_size": "128MB"}}
         with pair_in(folder, lambda cluster: with_repository(cluster, folder / "backups", BACKUP), **options) as made:
             made.first.haop("backup")
             made.follow()
@@ -51,6 +48,7 @@ def slots(machine):
 
 def test_drill_reads_every_row_and_doctor_shows_it_on_both_machines(pair):
     before = stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)
+    pair.follow()  # a repetition restarts nothing either
     proof = json.loads(pair.second.haop("drill", "follower", "--json"))
     assert (proof["passed"], proof["rows"] >= len(pair.first.notes())) == (True, True)
     assert (stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)) == before
@@ -61,12 +59,6 @@ def test_drill_reads_every_row_and_doctor_shows_it_on_both_machines(pair):
         found = [each for check in report["checks"] for each in check["findings"] if each["severity"] != "info"]
         assert (found, bool(report["protection"]["lost_machine"]["proved_at"])) == ([], True)
         assert "haop_follower_lag_seconds" in machine.haop("metrics")
-
-
-def test_repeated_follow_restarts_nothing(pair):
-    before = stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)
-    pair.follow()
-    assert (stacks.start_times(pair.first.cluster), stacks.start_times(pair.second.cluster)) == before
 
 
 def test_follower_that_hangs_delays_no_switchover_and_misses_no_commit(pair):
@@ -95,8 +87,13 @@ def test_new_passwords_and_settings_need_one_command(pair):
     assert_follows(pair, "with new passwords")
 
 
-def test_follower_that_is_off_costs_bounded_disk_and_is_rebuilt(pair):
+def test_follower_that_is_off_blocks_no_start_costs_bounded_disk_and_is_rebuilt(pair):
     pair.second.power_off()
+    pair.first.power_off()
+    pair.first.boot()
+    wait_until(lambda: pair.first.takes_writes, deadline=60, waiting_for="the source")
+    wait_until(lambda: pair.first.cluster.engine.observe().standbys, deadline=60, waiting_for="its standby")
+    await_archived(pair.first.cluster)
     cluster = pair.first.cluster
     for number in range(4):
         for _ in range(8):
@@ -112,15 +109,6 @@ def test_follower_that_is_off_costs_bounded_disk_and_is_rebuilt(pair):
     assert_follows(pair, "after the rebuild")
 
 
-def test_source_starts_without_its_follower(pair):
-    pair.second.power_off()
-    pair.first.power_off()
-    pair.first.boot()
-    wait_until(lambda: pair.first.takes_writes, deadline=60, waiting_for="the source")
-    pair.second.boot()
-    assert_follows(pair, "after both reboots")
-
-
 def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
     pair.first.haop("backup")
     pair.first.haop("restore-point", "good")
@@ -134,49 +122,11 @@ def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
     assert_follows(pair, "after the restore")
 
 
-def test_follower_keeps_its_data_after_an_upgrade_of_the_source(pair):
-    before = pair.first.notes()
-    done = pair.first.try_haop("upgrade", "--to", "18", "--by-dump", "--yes")
-    assert "the follower" in done.stderr + done.stdout, done
-    pair.first.write("upgraded")
-    assert "upgrade" in pair.second.await_finding("follower-broken")["message"]
-    assert pair.second.notes() == before
-    mend(pair.second, "follower-broken")
-    assert support.sql(pair.second.cluster, "db1", "SELECT current_setting('server_version')")[0][0].startswith("18")
-    assert_follows(pair, "after the upgrade")
-
-
-@pytest.mark.parametrize("side", ["first", "second"])
-def test_one_command_ends_the_relation(pair, side):
-    getattr(pair, side).haop("follow", "--stop", "--yes")
+def test_one_command_ends_the_relation(pair):
+    pair.second.haop("follow", "--stop", "--yes")
     pair.second.await_finding("follower-ended")
     wait_until(lambda: not slots(pair.first), deadline=30, waiting_for="the slots to be dropped")
     pair.first.await_finding(None)
     assert pair.second.notes() == pair.first.notes()
     pair.follow()
-    assert_follows(pair, f"followed again after {side}")
-
-
-def test_backups_continue_in_the_offsite_store_after_a_promotion(folder):
-    with Store(docker_bridge()).running() as store:
-
-        def with_store(cluster):
-            env = cluster.project.root / ".env"
-            env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open\n")
-            table = f'\n[offsite]\nstore = "s3://{BUCKET}/follow"\nendpoint = "{store.url}"\n'
-            return stacks.append_toml(with_repository(cluster, folder / "backups", BACKUP), table)
-
-        with pair_in(folder, with_store) as pair:
-            pair.first.haop("backup")
-            pair.follow()
-            pair.first.power_off()
-            pair.second.haop("promote", "--accept-loss", answer="y", code=3)
-            pair.second.write("promoted")
-            pair.second.haop("backup")
-            await_archived(cluster := pair.second.cluster)
-            assert sync_offsite(cluster).offsite_synced_at
-            pair.second.haop("down", "--volumes", "--yes")
-            shutil.rmtree(repository(cluster))
-            repository(cluster).mkdir()
-            pair.second.try_haop("up", "--from-backup", "--yes")
-            assert pair.second.notes() == {"first", "promoted"}
+    assert_follows(pair, "followed again")

@@ -11,7 +11,7 @@ from haop.monitoring.alerts import alert_of
 from haop.monitoring.snapshot import Sampler
 from haop.system.waiting import wait_until
 from tests.compose import stacks
-from tests.follow.pair import pair_in
+from tests.follow.pair import ONLY_OWN_COMMITS, pair_in
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -39,7 +39,7 @@ def alerts_of(machine):
 
 @pytest.mark.ci
 def test_follow_hand_over_lose_a_machine_and_get_it_back(folder):
-    with pair_in(folder) as pair:
+    with pair_in(folder, parameters=ONLY_OWN_COMMITS) as pair:
         first, second = pair.first, pair.second
         pair.follow()
         first.write("followed")
