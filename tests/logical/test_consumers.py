@@ -32,7 +32,7 @@ def writing(ledger):
         writer.join()
 
 
-@pytest.mark.runtimes("local", "compose", "hosts")
+@pytest.mark.runtimes("local", "hosts")  # Patroni copies the slots by itself
 def test_consumers_miss_no_row(haop, folder, runtime):
     require(18)
     nodes = 3 if runtime == "hosts" else 2

@@ -26,6 +26,7 @@ PACKAGE = Path(haop.__file__).parent
 ROOT = PACKAGE.parent
 gc.disable()  # collections would take most of the time
 SOURCES = {path: [*ast.walk(ast.parse(path.read_text()))] for path in sorted(PACKAGE.rglob("*.py"))}
+gc.freeze()  # so that `instances` does not search the syntax trees
 KIT = {path: tree for path, tree in SOURCES.items() if path.is_relative_to(PACKAGE / "django")}
 
 _COMMON = """

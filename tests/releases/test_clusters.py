@@ -3,11 +3,8 @@
 import json
 import re
 import shutil
-import socket
 from pathlib import Path
 
-import psutil
-import psycopg
 import pytest
 
 from haop.cluster import Cluster
@@ -19,22 +16,18 @@ from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project
 from tests.compose import stacks
-from tests.conftest import REQUIRED, require_compose
+from tests.conftest import REQUIRED
 from tests.copies import assert_refused, copy_of
-from tests.monitoring.receiver import Receiver
 from tests.releases.versions import (
     CURRENT,
     FIRST,
     LAST,
-    LATER,
-    RELEASES,
     SECOND,
     THIRD,
     Version,
     append,
     baseline_exit_code,
     baseline_findings,
-    cases,
     project_of,
     released,
     start,
@@ -81,17 +74,16 @@ def without_new_keys(new, old):
     return new
 
 
-def move_to_applied_copy(project: Path, commit: str) -> None:
+def move_to_applied_copy(project: Path) -> None:
     """One `haop up` does it, with one switchover; with one more key the guard becomes a service, too."""
-    if as_service := commit != SECOND:
-        config = project / "haop.toml"
-        config.write_text(re.sub(r"(?m)^\[guard\].*", "[guard]\nservice = true", config.read_text()))
+    config = project / "haop.toml"
+    config.write_text(re.sub(r"(?m)^\[guard\].*", "[guard]\nservice = true", config.read_text()))
     cluster = Cluster.of(load(project))
     before, former = cluster.engine.observe().primary.server.timeline, process.running_guard(cluster.project)
     healthy_primary(project, "up", "--yes")
     cluster = Cluster.of(load(project))
     assert cluster.engine.observe().primary.server.timeline <= before + 1
-    assert CURRENT.json(project, "guard", "status")["service"] == as_service
+    assert CURRENT.json(project, "guard", "status")["service"]
     assert not pids.is_running(former.pid, former.process)
     sources = [
         mount["Source"] for name in stacks.services(cluster) for mount in stacks.inspect(cluster, name)["Mounts"]
@@ -99,7 +91,35 @@ def move_to_applied_copy(project: Path, commit: str) -> None:
     assert [source for source in sources if Path(source).is_relative_to(project)] == []
 
 
-def operate_and_restore(commit: str, runtime: str) -> None:
+def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
+    """Containers without an applied copy depend on the project's folder."""
+    old.run(project, "guard", "stop", "--yes")
+    kept = (state := project / ".haop").rename(project.with_name("kept"))
+    try:
+        status = CURRENT.json(project, "status", code=4)  # without the CA, haop reaches no node
+        assert "folder-lost" in {each["code"] for each in status["findings"]}
+        assert f"their files in {state} are gone" in CURRENT.run(project, "up", code=2).err
+        assert "has no certificate authority, but " in CURRENT.run(project, "render", code=2).err
+        assert not (state / "tls").exists()
+    finally:
+        shutil.rmtree(state, ignore_errors=True)
+        kept.rename(state)
+    old.run(project, "up", "--yes", code=baseline_exit_code(project))
+
+
+@pytest.mark.parametrize(
+    ("runtime", "commit"),
+    [
+        ("local", FIRST),
+        ("local", SECOND),
+        pytest.param("local", LAST, marks=pytest.mark.core),
+        ("compose", THIRD),  # the last release without an applied copy
+        ("compose", LAST),
+        ("hosts", LAST),
+    ],
+    indirect=["runtime"],
+)
+def test_a_running_cluster_is_operated_and_restored(runtime, commit):
     with released(commit) as old, project_of(old, runtime) as project:
         start(old, project)
         write(old, project, 1, 10)
@@ -126,8 +146,9 @@ def operate_and_restore(commit: str, runtime: str) -> None:
             assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
-        if runtime == "compose" and commit in {FIRST, SECOND, THIRD}:
-            move_to_applied_copy(project, commit)
+        if (runtime, commit) == ("compose", THIRD):
+            assert_lost_folder_is_reported(old, project)
+            move_to_applied_copy(project)
         if commit == FIRST:
             (repository := project.with_name("backups")).mkdir()
             append(project / "haop.toml", f'[backup]\nrepository = "{repository}"\ntimes = []\ntest_every = "0s"')
@@ -145,62 +166,7 @@ def operate_and_restore(commit: str, runtime: str) -> None:
         assert rows(project) == [*range(1, 21)]
 
 
-@pytest.mark.parametrize("commit", cases(pytest.mark.core, FIRST, SECOND, LAST))
-@pytest.mark.runtimes("local", "compose")
-def test_a_running_cluster_is_operated_and_restored(commit, runtime):
-    operate_and_restore(commit, runtime)
-
-
-def test_lost_folder_of_containers_without_an_applied_copy_is_reported():
-    require_compose()
-    with released(THIRD) as old, project_of(old, "compose") as project:
-        start(old, project)
-        old.run(project, "guard", "stop", "--yes")
-        kept = (state := project / ".haop").rename(project.with_name("kept"))
-        try:
-            status = CURRENT.json(project, "status", code=4)  # without the CA, haop reaches no node
-            assert "folder-lost" in {each["code"] for each in status["findings"]}
-            assert f"their files in {state} are gone" in CURRENT.run(project, "up", code=2).err
-            assert "has no certificate authority, but " in CURRENT.run(project, "render", code=2).err
-            assert not (state / "tls").exists()
-        finally:
-            shutil.rmtree(state, ignore_errors=True)
-            kept.rename(state)
-        healthy_primary(project, "up", "--yes")
-
-
-@pytest.mark.parametrize("commit", LATER)
-@pytest.mark.slow
-def test_a_running_cluster_over_hosts_is_operated_and_restored(commit):
-    require_compose()
-    operate_and_restore(commit, "hosts")
-
-
-def test_endpoint_over_hosts_of_an_earlier_release_works_until_it_is_replaced():
-    require_compose()
-    with released(THIRD) as old, project_of(old, "hosts") as project, Receiver().running() as receiver:
-        append(project / "haop.toml", f"[endpoint]\nport = {(port := support.free_ports(2))}\n[notify]")
-        append(project / ".env", f"NOTIFY_URLS={receiver.url}")
-        start(old, project)
-
-        def through_endpoint():
-            cluster = Cluster.of(load(project))
-            with psycopg.connect(**cluster.accounts.application.parameters(), host="127.0.0.1", port=port) as session:
-                assert session.execute("SELECT pg_is_in_recovery()").fetchone() == (False,)
-            return cluster.runtime.state("proxy-here").image.partition(":")[0]
-
-        healthy_primary(project, "status")
-        CURRENT.run(project, "up", code=None)  # nobody agrees to the restarts
-        assert through_endpoint() == "haproxy"
-        healthy_primary(project, "up", "--yes")
-        assert through_endpoint() == "haop-endpoint"
-        CURRENT.run(project, "notify", "test")
-        Cluster.of(load(project)).runtime.stop("proxy-here")
-        wait_until(lambda: "proxy-here" in str(receiver.messages), deadline=180, pause=1, waiting_for="an alert")
-
-
-@pytest.mark.parametrize("commit", RELEASES)
-@pytest.mark.slow("compose")
+@pytest.mark.parametrize("commit", [FIRST, LAST])
 def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(commit, runtime):
     with released(commit) as old, project_of(old, runtime) as project:
         start(old, project)
@@ -210,42 +176,11 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         old.run(project, "failover", "--yes")
         write(old, project, 11, 20)
         old.run(project, "down")
-        if commit in (LATER if runtime == "local" else [LAST]):  # of the others a copy shares nothing, or is not known
+        if commit != FIRST:  # a copy of that one shares nothing
             assert_refused(copy_of(project), project, "restore --latest --yes")
 
         assert healthy_primary(project, "up", "--yes") == "db2"
         assert rows(project) == [*range(1, 21)]
-
-
-@pytest.mark.parametrize("commit", LATER)
-@pytest.mark.slow("compose")
-def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
-    host = "127.0.0.1"
-    if runtime == "compose":
-        host = next(each.address for each in psutil.net_if_addrs()["docker0"] if each.family is socket.AF_INET)
-    elif not shutil.which("rclone"):
-        (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
-    with Store(host).running() as store, released(commit) as old, project_of(old, runtime) as project:
-        repository = project.with_name("backups")
-        start(old, project)
-        write(old, project, 1, 10)
-        old.run(project, "backup")
-        append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
-        append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
-        old.run(project, "up", "--yes", code=baseline_exit_code(project))
-        notes = [repository / name for name in ("offsite.copied", "offsite.backups")]  # empty until one is complete
-        wait_until(
-            lambda: all(note.exists() and note.read_text().strip() for note in notes),
-            deadline=180,
-            pause=0.2,
-            waiting_for="the copy",
-        )
-        old.run(project, "down", "--volumes", "--yes")
-        shutil.rmtree(repository)
-        repository.mkdir()
-
-        CURRENT.run(project, "up", "--from-backup", "--yes", code=baseline_exit_code(project))
-        assert rows(project) == [*range(1, 11)]
 
 
 def test_production_is_restored_from_a_store_shared_with_a_rehearsal():

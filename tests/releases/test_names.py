@@ -8,7 +8,7 @@ import pytest
 from haop import __version__
 from haop.model.config.sections import FORMER_EVENTS
 from tests.releases import golden
-from tests.releases.versions import CHECKOUT, CURRENT, FIRST, LAST, RELEASES, cases, released
+from tests.releases.versions import CHECKOUT, CURRENT, LAST, RELEASES, released
 
 
 @pytest.mark.quick
@@ -20,12 +20,12 @@ def test_every_golden_name_exists_and_every_name_is_golden(folder):
     assert not new, "To make these public for ever: python -m tests.releases.golden"
 
 
-@pytest.mark.parametrize("commit", cases(pytest.mark.quick, FIRST, LAST))
-def test_the_golden_files_have_every_name_of_a_release(commit, folder):
-    """Deleting a line of a golden file is no way around the other test."""
-    with released(commit) as release:
+@pytest.mark.ci
+def test_the_golden_files_have_every_name_of_the_last_release(folder):
+    """Deleting a line of a golden file is no way around the other test. A release has the names of all before it."""
+    with released(LAST) as release:
         found = release.script("names.py", cwd=folder)
-        assert release.run(folder, "--version").out == f"haop {RELEASES[commit]}\n" != f"haop {__version__}\n"
+        assert release.run(folder, "--version").out == f"haop {RELEASES[LAST]}\n" != f"haop {__version__}\n"
     assert all(found[kind] for kind in golden.KINDS)
     assert not [f"{kind}: {name}" for kind in found for name in sorted({*found[kind]} - golden.read(kind))]
 

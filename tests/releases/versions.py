@@ -25,12 +25,6 @@ from tests.findings import backup_disk
 CHECKOUT = checkout.ROOT
 RELEASES = {"db2ddb4": "0.1.0", "53670ee": "0.1.0", "4fa7e4e": "0.2.0", "39f6837": "0.3.0"}
 FIRST, SECOND, THIRD, *_, LAST = RELEASES
-LATER = [commit for commit in RELEASES if commit != FIRST]  # these have backups, and clusters over hosts
-
-
-def cases(marker: pytest.MarkDecorator, *marked: str) -> list:
-    """A test case for each release. Only the marked ones are always in CI, so a new release does not lengthen it."""
-    return [pytest.param(commit, marks=[marker] if commit in marked else []) for commit in RELEASES]
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,6 @@
 """Secrets planted in every source of a real cluster are not in its report, and what a helper needs is."""
 
 import json
-import re
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -32,8 +31,7 @@ STATEMENTS = (
 )
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("local", "compose")  # the logs have other sources
 def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime):
     parameters = {
         "log_statement": "all",
@@ -41,7 +39,7 @@ def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime
         "archive_command": f"true {TOKEN}",
         '"app.signing"': CARD,
     }
-    cluster = support.make_project(folder / "shop", runtime=runtime, parameters=parameters, guard=runtime != "hosts")
+    cluster = support.make_project(folder / "shop", runtime=runtime, parameters=parameters, guard=True)
     root, password = cluster.project.root, cluster.secrets.database_password
     with (root / "haop.toml").open("a") as config:
         config.write(f"# {ROW}\n")
@@ -68,8 +66,7 @@ def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime
         wait_until(lambda: f'changed to "true {ROW}"' in logged(), waiting_for="the reload", deadline=30)
         assert all(planted in logged() for planted in (f"Key (name)=({ROW})", CARD, TOKEN))
         cluster.project.record("restore", "failed", at=datetime.now(UTC), detail=f"cannot copy {quoted}")
-        if runtime != "hosts":
-            add_to_guard_log(cluster, f"db1: cannot connect {quoted}\n{ROW}\n{CARD}")
+        add_to_guard_log(cluster, f"db1: cannot connect {quoted}\n{ROW}\n{CARD}")
 
         files = report(haop, root=root)
         assert leaks(files, secrets) == []
@@ -86,11 +83,7 @@ def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime
         assert "ERROR 23505 UniqueViolation" in log
         assert 'parameter "archive_cleanup_command" changed to [hidden]' in log
         assert "cannot execute CREATE TABLE in a read-only" in files[f"logs/{support.standby_of(cluster)}.log"]
-        if runtime == "hosts":
-            assert "the leader with the lock" in log
-            assert re.search(r"WARNING: \w+ \w+ \w+", files["logs/etcd-here.log"])
-        else:
-            assert "db1: cannot connect [hidden]" in files["logs/guard.log"]
+        assert "db1: cannot connect [hidden]" in files["logs/guard.log"]
         assert_reports_of_a_broken_cluster(haop, cluster, primary, secrets)
 
 

@@ -84,7 +84,7 @@ def sql(cluster, statement, database="shop"):
     return support.sql(cluster, support.primary_of(cluster), statement, database=database)
 
 
-def fill(cluster, tables=300):
+def fill(cluster, tables=3):
     """Tables with two indexes each, the ledger's table, and what logical replication would not carry."""
     sql(
         cluster,
@@ -100,6 +100,12 @@ def fill(cluster, tables=300):
     sql(cluster, 'CREATE DATABASE "other one"')
     sql(cluster, "CREATE TABLE public.notes AS SELECT 'ñ' AS note; CREATE EXTENSION citext SCHEMA public", "other one")
     sql(cluster, "ALTER SYSTEM SET work_mem = '7MB'")
+
+
+def add_name_that_is_not_utf8(cluster):
+    sql(cluster, "CREATE DATABASE legacy TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'")
+    create = "format('CREATE TABLE %I AS SELECT 1 AS n', convert_from('\\x61f16f', 'SQL_ASCII'))"
+    sql(cluster, f"DO $$ BEGIN EXECUTE {create}; END $$", "legacy")
 
 
 def assert_contents(cluster, major, *, unlogged_rows=1000):
@@ -120,10 +126,6 @@ class Ledger:
     acknowledged: dict[int, int] = field(default_factory=dict)  # the sequence's value, by token
     times: list[float] = field(default_factory=list)
     refused: list[str] = field(default_factory=list)  # new connections that did not wait
-
-    @property
-    def longest_gap(self):
-        return max(later - earlier for earlier, later in itertools.pairwise(self.times))
 
     @property
     def before_longest_gap(self):

@@ -44,14 +44,17 @@ def test_every_collation_that_orders_rows_is_compared(shop, collation, table):
     assert [each.database for each in found if each.provider == "i"] == ["shop"]
 
 
-def test_logical_slot_is_named_before_an_upgrade_and_reported_afterwards(shop, runtime):
+def test_upgrade_reports_a_lost_logical_slot_and_failed_statistics(shop, runtime):
     sql(shop, "SELECT pg_create_logical_replication_slot('orders', 'pgoutput')")
     noted = "SELECT FROM pg_shdescription WHERE description LIKE '%orders%'"
     eventually(lambda: sql(shop, noted), "the guard to note the slot")
     assert sql(shop, "SHOW synchronized_standby_slots") != [("",)]
-    done = haop(shop, "upgrade", *to(runtime, 19), "--yes")
+    done = haop(shop, "upgrade", *to(runtime, 19), "--yes", interrupt=("fail", "make statistics"))
+    assert "statistics" in done.stdout
     assert "the replication slot orders is not carried over" in done.stderr
     assert "orders" in findings(current(shop))["logical-slot-lost"].message
     assert sql(shop, "SELECT current_setting('wal_level'), current_setting('synchronized_standby_slots')") == [
         ("logical", "")
     ]
+    haop(shop, "acknowledge")
+    assert "statistics" not in haop(shop, "up").stdout

@@ -1,8 +1,7 @@
-"""A major upgrade of a Patroni cluster over three hosts, and how a host gets the image of a minor one."""
+"""A major upgrade of a Patroni cluster, and how a host gets the image of a minor one."""
 
 import os
 import shutil
-from contextlib import contextmanager
 
 import pytest
 
@@ -18,29 +17,15 @@ from haop.upgrade.record import Programs
 from tests import support
 from tests.conftest import require_hosts, require_image
 from tests.hosts.lab import hosts
-from tests.hosts.support import image
-from tests.upgrade.support import assert_contents, current, fill, haop, sql, upgrade, writing
+from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, sql, upgrade, writing
 
+pytestmark = pytest.mark.runtimes("hosts")
 _KEPT = "SELECT setting FROM pg_settings WHERE name = 'temp_buffers'"
 
 
-@contextmanager
-def three_hosts(folder):
-    """The hosts reach no registry, so they get the images of both versions."""
-    require_hosts()
-    images = [each for major in (15, 17) for each in (require_image(major), image(folder / f"v{major}", major))]
-    with hosts(3, [ETCD_IMAGE, *images]) as machines:
-        options = [machine.option for machine in machines]
-        yield support.make_project(
-            folder / "shop", runtime="hosts", hosts=options, nodes=3, postgres=15, durability="sync"
-        )
-
-
-@pytest.mark.alone
-def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
-    """Prints the times; benchmarks, not tests, judge them."""
-    with three_hosts(folder) as cluster:
-        haop(cluster, "up")
+def test_upgrade_loses_nothing_and_returns(folder):
+    require_image(17)
+    with old_cluster("hosts", 15, durability="sync") as cluster:
         haop(cluster, "switchover", "--yes")  # etcd then has a higher timeline than the new cluster
         fill(cluster)
         as_init_script = 'echo "temp_buffers = 1234" >"$PGDATA/haop-initial.conf"'
@@ -50,7 +35,6 @@ def test_upgrade_over_three_hosts_loses_nothing_and_returns(folder):
         with writing(cluster) as ledger:
             done = upgrade(cluster, "--to", "17")
             ledger.await_write()
-        print(f"write gap {ledger.longest_gap:.1f} s, estimated {done['plan']['outage_seconds']} s")
         ledger.assert_whole(cluster)
         assert_contents(cluster, 17, unlogged_rows=0)
         assert "begin again: public.sessions of shop" in str(done["plan"]["warnings"])

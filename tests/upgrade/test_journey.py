@@ -158,11 +158,13 @@ class Life:
             file.write(f"\n{text}\n")
 
 
-@pytest.mark.slow("compose")
+@pytest.mark.soak
+@pytest.mark.runtimes("local", "compose")
+@pytest.mark.parametrize("history", range(2))
 @pytest.mark.timeout(1800)
-def test_application_works_after_every_step(runtime, repetition, folder, store: Store):  # noqa: F811
+def test_application_works_after_every_step(runtime, history, folder, store: Store):  # noqa: F811
     (folder / "backups").mkdir()
-    rng = random.Random(f"{SEED} {runtime} {repetition}")
+    rng = random.Random(f"{SEED} {runtime} {history}")
     options = {"guard": True, "endpoint": True, "redis": runtime == "compose", "parameters": LOGICAL}
     with (
         Receiver(docker_bridge() if runtime == "compose" else "127.0.0.1").running() as receiver,

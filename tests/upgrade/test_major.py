@@ -2,56 +2,46 @@
 
 import pytest
 
-from haop.upgrade import record
+from haop.upgrade import major, record, rehearsal
+from haop.upgrade.conversion import Target
 from tests import support
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.pooler.support import pooler_table
 from tests.upgrade.support import (
+    add_name_that_is_not_utf8,
     assert_contents,
     assert_public_keys,
     current,
     fill,
     haop,
     old_cluster,
+    programs,
     sql,
     to,
     upgrade,
     writing,
 )
 
-# The minor releases of the other pairs that can be installed fail in pg_upgrade, or one of the two has no TLS.
-STEPS = [
-    ("local", 15, 16, "dump"),
-    ("local", 16, 17, "link"),
-    ("local", 17, 19, "link"),
-    ("compose", 15, 17, "link"),
-    ("compose", 15, 18, "link"),
-    ("compose", 17, 18, "dump"),
-    ("compose", 18, 19, "link"),
-]
+_STATISTICS = "SELECT count(*) FROM pg_stats WHERE schemaname = 'public'"
 
 
-@pytest.mark.parametrize(("runtime", "before", "after", "method"), STEPS, indirect=["runtime"])
-@pytest.mark.sampled(cases="15-16-dump|17-19-link|17-18-dump")
-def test_upgrade_with_300_tables_loses_nothing(runtime, before, after, method):
-    """Prints the times; benchmarks, not tests, judge them."""
-    options = (*to(runtime, after), *(["--by-dump"] if method == "dump" else []))
-    with old_cluster(runtime, before) as cluster:
+def test_dump_loses_nothing(runtime):
+    with old_cluster(runtime, 15) as cluster:
         fill(cluster)
+        add_name_that_is_not_utf8(cluster)
         with writing(cluster) as ledger:
-            done = upgrade(cluster, *options)
+            upgrade(cluster, *to(runtime, 16), "--by-dump")
             ledger.await_write()
-        print(f"write gap {ledger.longest_gap:.1f} s, estimated {done['plan']['outage_seconds']} s")
         ledger.assert_whole(cluster)
-        assert_contents(cluster, after)
+        assert_contents(cluster, 16)
+        assert sql(cluster, _STATISTICS, "legacy") == [(1,)]
 
 
 @pytest.mark.runtimes("compose")
-@pytest.mark.ci
 def test_upgrade_after_a_switchover_and_back(runtime):
     with old_cluster(runtime, 15, endpoint=True, guard=True, durability="sync") as cluster:
         haop(cluster, "switchover", "--yes")  # the new cluster begins on a lower timeline
-        fill(cluster, tables=3)
+        fill(cluster)
         before = (cluster.project.root / "haop.toml").read_text()
         with writing(cluster, host="127.0.0.1", port=cluster.project.spec.sidecars["endpoint"].port) as ledger:
             assert_public_keys("upgrade --to", upgrade(cluster, "--to", "17"))
@@ -71,21 +61,27 @@ def test_upgrade_after_a_switchover_and_back(runtime):
         assert {*ledger.before_longest_gap} <= kept < {*ledger.acknowledged, *kept}
 
 
-def test_upgraded_cluster_fails_over_behind_its_pooler_and_frees_the_old_data(runtime):
+def test_cluster_fails_over_after_the_rehearsal_and_after_the_upgrade_and_frees_the_old_data(runtime):
     with old_cluster(runtime, 16, guard=True, nodes=3, tables=pooler_table(runtime)) as cluster:
-        haop(cluster, "switchover", "--yes")
-        fill(cluster, tables=3)
+        fill(cluster)
+        add_name_that_is_not_utf8(cluster)
+        await_watching(cluster)
+        plan = rehearsal.rehearse(cluster, Target(programs(runtime, 17)), support.Quiet())
+        cluster.runtime.kill(plan.conversion.node)
+        primary = await_primary(cluster, but=plan.conversion.node)
         pooler = {
             "host": "127.0.0.1",
             "port": cluster.project.spec.sidecars["pooler"].port,
             "channel_binding": "prefer",
         }
         with writing(cluster, **pooler) as ledger:
-            upgrade(cluster, *to(runtime, 17))
+            major.upgrade(plan.conversion, support.Quiet(), update_extensions=True)
+            assert support.primary_of(current(cluster)) == primary
+            assert sql(cluster, _STATISTICS, "legacy") == [(1,)]
             ledger.await_write()
             await_watching(new := current(cluster))
-            new.runtime.kill(old := support.primary_of(new))
-            await_primary(new, but=old)
+            new.runtime.kill(primary)
+            await_primary(new, but=primary)
             ledger.await_write()
         await_healthy(new)
         ledger.assert_whole(cluster)

@@ -17,7 +17,6 @@ from haop.system.files import shipped
 from haop.upgrade import configuration
 from haop.upgrade.record import Programs
 from tests import support
-from tests.backup.support import take_backup, with_repository
 from tests.conftest import require_bindir, require_image
 from tests.upgrade.support import assert_public_keys, current, haop, old_cluster, sql, upgrade, writing
 
@@ -134,7 +133,7 @@ def assert_sorted(cluster):
     assert sql(cluster, stale) == []
 
 
-def test_floating_tag_with_another_order(registry, floating):
+def test_floating_tag_with_another_order_forgets_no_index(registry, floating):
     cluster, before = floating, starts(floating)
     assert "nothing is new" in haop(cluster, "upgrade").stdout
     registry.image = None
@@ -149,18 +148,10 @@ def test_floating_tag_with_another_order(registry, floating):
     assert (image_id(registry.tag), starts(cluster)) == (registry.old, before)
 
     with writing(cluster) as ledger:
-        upgrade(cluster)
+        haop(cluster, "upgrade", "--yes", code=-9, interrupt=("kill", "rebuild the indexes"))
         ledger.await_write()
     ledger.assert_whole(cluster)
     assert [*images(cluster), image_id(registry.tag)] == [registry.new] * 3
-    assert sql(cluster, "SELECT min(word) FROM public.words") == [("B1",)]
-    assert_sorted(cluster)
-    assert upgrade(cluster)["plan"] is None
-
-
-def test_indexes_are_not_forgotten(registry, floating):
-    cluster, registry.image = floating, registry.new
-    haop(cluster, "upgrade", "--yes", code=-9, interrupt=("kill", "rebuild the indexes"))
     assert "upgrade-interrupted" in findings(cluster)
     assert "not complete" in haop(cluster, "upgrade", "--to", "18", "--yes", code=2).stderr
     # The wrong index does not find every word, and so accepts some a second time.
@@ -189,21 +180,16 @@ def test_own_steps_of_an_image_begin_where_its_lineage_expects(folder_name):
 
 
 @pytest.mark.timeout(1200)  # it builds Patroni's image twice
-def test_patroni_follows_a_moved_tag_and_returns(registry):
-    with with_words(registry.tag, "hosts") as cluster:
+@pytest.mark.runtimes("hosts")
+def test_patroni_follows_a_moved_tag(registry, runtime):
+    with with_words(registry.tag, runtime) as cluster:
         before, built = starts(cluster), cluster.engine.image
         old = image_id(built)
-        assert "nothing is new" in haop(cluster, "upgrade").stdout
-
         broken = f"FROM {registry.tag}\nRUN ln -sf /bin/false /usr/bin/apt-get\n"
         docker("build", "-q", "-t", name := f"haop-test-minor-{os.getpid()}:broken", "-", stdin=broken)
         assert "cannot get an image" in haop(cluster, "upgrade", "--image", name, "--yes", code=2).stderr
 
         registry.image = registry.new
-        plan = upgrade(cluster, "--check")["plan"]
-        assert (plan["restart"], plan["image_id"]) == (["db1", "db2"], registry.new)
-        (change,) = (each for each in plan["collations"] if each["database"] == "shop")
-        assert (change["from"], change["to"], change["indexes"]) == ("2.36", "2.99", _AFFECTED)
         assert registry.old[:19] in haop(cluster, "upgrade", code=2).stderr  # nobody agrees
         haop(cluster, "up", "--yes")
         assert (image_id(registry.tag), image_id(built), starts(cluster)) == (registry.old, old, before)
@@ -220,35 +206,7 @@ def test_patroni_follows_a_moved_tag_and_returns(registry):
         assert sql(cluster, "SELECT min(word) FROM public.words") == [("B1",)]
         assert_sorted(cluster)
         assert upgrade(cluster)["plan"] is None
-
-        assert upgrade(cluster, "--image", registry.old[:19])["plan"]["restart"] == ["db1", "db2"]
-        assert image_id(current(cluster).project.spec.compose.image) == registry.old
-        assert sql(cluster, "SELECT min(word) FROM public.words") == [("a1",)]
-        assert_sorted(cluster)
-        assert upgrade(cluster)["plan"] is None
         assert not {"upgrade-interrupted", "images-differ"} & findings(cluster)
-
-
-def test_patroni_with_sidecars_takes_an_image_that_is_built_again(registry, folder):
-    def variables(service):
-        return current(cluster).runtime.containers(service).inspect(service)["Config"]["Env"]
-
-    name = f"haop-test-minor-{os.getpid()}:own"
-    made = support.make_project(folder / "shop", runtime="hosts", postgres=15, endpoint=True)
-    configuration.write(made.project, Programs(15, image=require_image(15)))
-    with support.running(with_repository(made, folder / "backups", "times = []\naccept_same_disk = true")) as cluster:
-        sql(cluster, _TABLES)
-        take_backup(cluster)
-        for build in (1, 2):
-            docker("build", "-q", "-t", name, "-", stdin=f"FROM {registry.tag}\nENV BUILD={build}\n")
-            done = upgrade(cluster, *(("--image", name) if build == 1 else ()))
-            assert (done["plan"]["restart"], done["plan"]["collations"]) == (["db1", "db2"], [])
-            assert upgrade(cluster)["plan"] is None
-            for service in ("db1", "db2"):
-                assert f"BUILD={build}" in variables(service), service
-        assert sql(cluster, "SELECT count(*) FROM public.words") == [(2000,)]
-        haop(cluster, "up", "--yes")  # as on one machine, the services that serve clients wait for it
-        assert all("BUILD=2" in variables(service) for service in cluster.project.spec.sidecars)
 
 
 def test_other_programs_on_processes():

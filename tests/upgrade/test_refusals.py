@@ -73,14 +73,10 @@ def test_type_that_pg_upgrade_rejects_is_named_and_a_dump_can_carry_it(shop):
     said = refusal(shop)
     assert "public.handlers.handler" in said
     assert "reg* data types" in said
-    assert "passed" in haop(shop, "upgrade", "--to", "18", "--by-dump", "--check").stdout
-    sql(shop, "DROP TABLE public.handlers")
-
-
-def test_dump_carries_a_membership_that_another_superuser_has_granted(shop):
+    # A dump must also carry a membership that another superuser has granted.
     sql(shop, "CREATE ROLE boss SUPERUSER; CREATE ROLE team; SET ROLE boss; GRANT team TO shop")
-    assert "passed" in haop(shop, "upgrade", "--to", "17", "--by-dump", "--check").stdout
-    sql(shop, "DROP ROLE team, boss")
+    assert "passed" in haop(shop, "upgrade", "--to", "18", "--by-dump", "--check").stdout
+    sql(shop, "DROP TABLE public.handlers; DROP ROLE team, boss")
 
 
 def test_prepared_transaction_that_a_dump_would_lose(shop):

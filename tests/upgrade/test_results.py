@@ -24,6 +24,8 @@ PEOPLE = """CREATE EXTENSION pg_trgm; CREATE EXTENSION unaccent;
         ADD filled tsvector;
     UPDATE people SET filled = stored;
     CREATE TABLE rare AS SELECT 'ɤ' AS line; CREATE INDEX raised ON rare (upper(line))"""
+LETTERS = """SELECT c, lower(c), upper(c), c ~ '[[:alpha:]]', c ~ '[[:lower:]]', c ~ '[[:upper:]]'
+    FROM generate_series(128, 55295) AS n, chr(n) AS c WHERE unicode_assigned(c)"""
 SEARCHES = [
     "to_tsvector('simple', name) @@ plainto_tsquery('simple', 'Ángela')",
     "to_tsvector('english', name) @@ plainto_tsquery('english', 'added')",
@@ -67,6 +69,7 @@ def stale(cluster):
 def test_indexes_are_rebuilt_and_stored_columns_are_named(shop, runtime):
     sql(shop, "GRANT SELECT ON people TO shop")
     assert (found(shop), stale(shop)) == ([50] * 4, "[]")
+    letters = {*sql(shop, LETTERS, "postgres")}
     done = upgrade(shop, *to(runtime, 19))
     rebuilt = {each["name"].removeprefix("public.") for each in done["plan"]["indexes"]}
     assert rebuilt == {"words", "stems", "trigrams", "unaccented", "raised"}
@@ -76,6 +79,12 @@ def test_indexes_are_rebuilt_and_stored_columns_are_named(shop, runtime):
     assert "afterwards: UPDATE public.people SET name = name" in warnings
     reported = stale(shop)
     assert ("people.stored" in reported, "people.filled" in reported, "the index" in reported) == (True, True, False)
+
+    # The table of versions lists every letter that the new version treats differently.
+    listed = "".join(change.characters for each in VERSIONS.values() for change in each.changes)
+    changed = "".join(row[0] for row in letters - {*sql(shop, LETTERS, "postgres")})
+    assert changed
+    assert sql(shop, f"SELECT regexp_replace('{changed}', '[{listed}]', '', 'g')") == [("",)]
 
 
 def test_doctor_finds_the_indexes_that_an_earlier_upgrade_has_left(shop, runtime, monkeypatch):
@@ -119,8 +128,7 @@ def test_dump_computes_with_the_settings_of_the_cluster_and_names_what_differs(s
 def test_dump_into_the_same_version_gives_a_locale_that_knows_unicode_and_has_a_way_back(shop):
     question = "SELECT to_tsvector('simple', '¿Vienes?')::text, (SELECT count(*) FROM people)"
     assert sql(shop, question) == [("'¿vienes':1", 150)]
-    haop(shop, "upgrade", "--by-dump", "--ctype", "C.UTF-8", "--yes", code=-9, interrupt=("kill", "convert"))
-    haop(shop, "upgrade", "--to", "17", "--by-dump", "--ctype", "C.UTF-8")
+    upgrade(shop, "--by-dump", "--ctype", "C.UTF-8")
     assert sql(shop, question) == [("'vienes':1", 150)]
     assert "haop upgrade --finish" in haop(shop, "upgrade", "--by-dump", "--yes", code=2).stderr
     sql(shop, "DELETE FROM people")
@@ -143,17 +151,3 @@ def test_refusal_names_the_database_and_the_object(shop, runtime):
     sql(shop, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
     assert 'DROP DATABASE "half"' in refusal()
     sql(shop, "DROP DATABASE half")
-
-
-def test_table_lists_the_letters_that_each_version_treats_differently(runtime):
-    letters = """SELECT c, lower(c), upper(c), c ~ '[[:alpha:]]', c ~ '[[:lower:]]', c ~ '[[:upper:]]'
-        FROM generate_series(128, 55295) AS n, chr(n) AS c WHERE unicode_assigned(c)"""
-    answers = {}
-    for version in (17, 19):
-        with old_cluster(runtime, version) as cluster:
-            answers[version] = {*sql(cluster, letters)}
-            if version == 19:
-                listed = "".join(change.characters for each in VERSIONS.values() for change in each.changes)
-                changed = "".join(row[0] for row in answers[17] - answers[19])
-                assert changed
-                assert sql(cluster, f"SELECT regexp_replace('{changed}', '[{listed}]', '', 'g')") == [("",)]

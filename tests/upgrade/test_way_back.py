@@ -6,7 +6,8 @@ from haop.errors import HaopError
 from haop.upgrade import major, record, rehearsal
 from haop.upgrade.conversion import Target
 from tests import support
-from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, programs, sql, to, upgrade
+from tests.logical.support import eventually
+from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, programs, sql, to, upgrade, writing
 
 
 @pytest.fixture(scope="module")
@@ -25,38 +26,36 @@ def shop(shared):
     assert_contents(shared, 16)
 
 
+@pytest.fixture(scope="module")
+def second(runtime):
+    with old_cluster(runtime, 16) as cluster:
+        sql(cluster, 'CREATE DATABASE "other one"')
+        sql(cluster, "CREATE TABLE orders AS SELECT 1 AS id")
+        yield cluster
+
+
+@pytest.fixture
+def upgraded(second, runtime):
+    """One upgrade serves the tests until one of them returns."""
+    if current(second).project.spec.postgres == 16:
+        upgrade(second, "--finish")
+        upgrade(second, *to(runtime, 17))
+    return second
+
+
 def assert_refused_while_serving(cluster, reason, *arguments):
     before = sql(cluster, "SELECT pg_postmaster_start_time()")
     assert reason in " ".join(haop(cluster, "upgrade", *arguments, "--yes", code=2).stderr.split())
     assert sql(cluster, "SELECT pg_postmaster_start_time()") == before
 
 
-def test_edited_stack_is_refused_before_a_node_stops(shop, runtime):
-    file = shop.project.stack / "postgresql.conf"
-    for arguments in (to(runtime, 17), ("--back",)):
-        text = file.read_text()
-        file.write_text(f"{text}# mine\n")
-        try:
-            assert_refused_while_serving(shop, "was edited by hand", *arguments)
-        finally:
-            file.write_text(text)
-        upgrade(shop, *arguments)
-    upgrade(shop, "--finish")
-
-
-def test_return_needs_the_old_data_but_no_healthy_database(shop, runtime):
-    upgrade(shop, *to(runtime, 17))
-    support.run_shell_on_node(current(shop), "db1", 'cd "$PGDATA/.." && mv postgres-16 elsewhere')
-    assert_refused_while_serving(shop, "db1 no longer has the data of PostgreSQL 16", "--back")
-    support.run_shell_on_node(current(shop), "db1", 'cd "$PGDATA/.." && mv elsewhere postgres-16')
-
-    sql(shop, "UPDATE pg_database SET datcollate = 'no such locale' WHERE datname = 'other one'")
-    assert "this loses every write since" in haop(shop, "upgrade", "--back", code=2).stderr
-
-
-def test_failed_upgrade_keeps_wal_that_was_not_collected(shop, runtime):
+def test_failed_upgrade_keeps_every_write_and_wal_that_was_not_collected(shop, runtime):
     support.run_shell_on_node(shop, "db2", 'mkdir -p "$PGDATA.discarded" && echo kept >"$PGDATA.discarded/.note"')
-    haop(shop, "upgrade", *to(runtime, 17), "--yes", code=1, interrupt=("fail", "stop the standbys"))
+    with writing(shop) as ledger:
+        haop(shop, "upgrade", *to(runtime, 17), "--yes", code=1, interrupt=("fail", "convert"))
+        ledger.await_write()
+    ledger.assert_whole(shop)
+    assert not record.read(shop.project)
     assert support.run_shell_on_node(shop, "db2", 'cat "$PGDATA.discarded/.note"') == "kept\n"
 
 
@@ -68,3 +67,49 @@ def test_primary_that_dies_in_its_shutdown_is_started_again(shop, runtime, monke
         major.upgrade(plan.conversion, support.Quiet(), update_extensions=False)
     assert not record.read(shop.project)
     sql(shop, "INSERT INTO public.sessions SELECT generate_series(1, 1000)")  # the crash has emptied it
+
+
+def test_exit_code_is_not_0_if_the_application_cannot_write(shop, runtime):
+    sql(shop, "ALTER ROLE shop CONNECTION LIMIT 0")
+    try:
+        said = " ".join(haop(shop, "upgrade", *to(runtime, 17), "--yes", code=3).stderr.split())
+        assert "the cluster has PostgreSQL 17" in said
+        assert "but shop cannot write" in said
+        haop(shop, "upgrade", "--back", "--yes", code=3)
+    finally:
+        sql(shop, "ALTER ROLE shop CONNECTION LIMIT -1")
+
+
+def test_edited_stack_is_refused_before_a_node_stops(shop, upgraded, runtime):
+    for cluster, arguments in ((shop, to(runtime, 17)), (upgraded, ("--back",))):
+        file = cluster.project.stack / "postgresql.conf"
+        text = file.read_text()
+        file.write_text(f"{text}# mine\n")
+        try:
+            assert_refused_while_serving(cluster, "was edited by hand", *arguments)
+        finally:
+            file.write_text(text)
+
+
+def test_question_before_a_return_never_understates_the_loss(upgraded):
+    def question():
+        return " ".join(haop(upgraded, "upgrade", "--back", code=2).stderr.split())
+
+    sql(upgraded, "TRUNCATE orders")
+    assert "the number of changed rows is unknown" in question()
+    sql(upgraded, "INSERT INTO orders SELECT generate_series(1, 5000)")
+    eventually(lambda: "at least these changed rows: 5000 in public.orders" in question(), "the counters")
+    haop(upgraded, "switchover", "--yes")
+    sql(upgraded, "INSERT INTO orders VALUES (1)")
+    assert "the number of changed rows is unknown" in question()
+
+
+def test_return_needs_the_old_data_but_no_healthy_database(upgraded):
+    support.run_shell_on_node(current(upgraded), "db1", 'cd "$PGDATA/.." && mv postgres-16 elsewhere')
+    assert_refused_while_serving(upgraded, "db1 no longer has the data of PostgreSQL 16", "--back")
+    support.run_shell_on_node(current(upgraded), "db1", 'cd "$PGDATA/.." && mv elsewhere postgres-16')
+
+    sql(upgraded, "UPDATE pg_database SET datcollate = 'no such locale' WHERE datname = 'other one'")
+    assert "this loses every write since" in haop(upgraded, "upgrade", "--back", code=2).stderr
+    assert upgrade(upgraded, "--back")["postgres"] == 16
+    assert sql(upgraded, "TABLE orders") == [(1,)]
