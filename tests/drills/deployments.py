@@ -1,4 +1,4 @@
-"""The drills that are tested on each deployment, and the drills that each deployment refuses."""
+"""The drills that each deployment can run, and those that it refuses."""
 
 from haop.drills.catalogue import drills
 

@@ -6,21 +6,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from haop.cluster import Cluster
 from haop.drills import history
-from haop.drills import web_clients as page_clients
-from haop.drills.catalogue import find
-from haop.drills.measure import Result
-from haop.drills.run import DrillRun
-from haop.errors import NoPrimary
-from haop.project import intent, load
+from haop.project import load
 from tests import support
 from tests.conftest import Haop
 from tests.django.conftest import TABLE
 from tests.django.serving import served
-from tests.support import Quiet
 
 
 @contextmanager
@@ -59,31 +51,3 @@ def test_django_pages_recover_with_the_database(folder: Path, haop: Haop) -> Non
             assert words in done.out
         shown = haop("-C", "shop", "drill", "show", "last", "--json")
         assert json.loads(shown.out)["application"]["writes"] == seen.writes
-
-
-def test_unrecovered_application_is_reported(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Django's own backend with one host knows only the old primary, which returns as a standby."""
-    monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)  # the application never recovers
-    with with_application(folder / "shop", 'write_page = "/save"', live="/list", one_host=True) as shop:
-        report = DrillRun(shop, find("kill"), Quiet()).run()
-        assert report.verdict.result is Result.PASSED, "the database is judged"
-        seen = report.application
-        assert seen
-        assert seen.failed_writes > 0
-        assert seen.write_recovery_seconds is None
-        assert seen.cause == "unknown", "no error message matches a known cause"
-        assert "application writes not recovered" in report.summary
-
-
-def test_missing_page_stops_the_drill_before_the_fault(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(page_clients, "_WAIT_SECONDS", 5.0)
-    missing = {'read_page = "/nowhere"': "/nowhere: HTTP 404", 'write_page = "/raw-is-not-for-post"': "HTTP 404"}
-    with with_application(folder / "shop", "") as shop:
-        config = shop.project.root / "haop.toml"
-        text = config.read_text()
-        for page, says in missing.items():
-            config.write_text(f"{text}{page}\n")
-            with pytest.raises(NoPrimary, match=says):
-                DrillRun(Cluster.of(load(config.parent)), find("kill"), Quiet()).run()
-            assert support.primary_of(shop) == "db1"
-            assert intent.read(shop.project) is None

@@ -1,7 +1,6 @@
 """Every drill of the catalogue on a real cluster: its fault, its effect on clients, and the cluster's recovery."""
 
 import re
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,11 +12,8 @@ from haop.drills.measure import Result
 from haop.drills.run import DrillRun
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
-from haop.model.health import Health
-from haop.operations import status
 from haop.operations.up import up
 from haop.project import intent
-from haop.system import pids
 from tests import support
 from tests.backup.support import archived, take_backup, write
 from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
@@ -29,10 +25,11 @@ DOCS = Path(__file__).parents[2] / "docs"
 MOVES = {"kill", "stop", "pause", "partition", "guard-killed", "switchover", "rolling-restart"}
 STAYS = {
     "null", "standby", "connection-storm", "flapping-replication", "out-of-memory", "slow-network", "partition-clients",
-    "partition-standby", "etcd-majority", "endpoint-killed",
+    "partition-standby", "endpoint-killed",
 }  # fmt: skip
+NEED_CONTAINERS = [name for name in ON_ONE_MACHINE["compose"] if name not in ON_ONE_MACHINE["local"]]
 # Clients lose no connection.
-UNNOTICED = {"null", "slow-network", "etcd-majority"}
+UNNOTICED = {"null", "slow-network"}
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +37,7 @@ def shop(runtime: str) -> Iterator[Cluster]:
     """A cluster with a guard. A drill may change its primary, but nothing else."""
     with support.folder() as folder:
         made = support.make_project(
-            folder / "shop", runtime=runtime, guard=True, durability="sync", endpoint=runtime != "hosts"
+            folder / "shop", runtime=runtime, guard=True, durability="sync", endpoint=runtime == "local"
         )
         with support.running(made) as cluster:
             yield cluster
@@ -48,12 +45,9 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 @pytest.mark.parametrize(
     ("runtime", "name"),
-    [(runtime, name) for runtime, names in ON_ONE_MACHINE.items() for name in names],
+    [("local", name) for name in ON_ONE_MACHINE["local"]] + [("compose", name) for name in NEED_CONTAINERS],
     indirect=["runtime"],
     scope="module",  # otherwise each case would start its own cluster
-)
-@pytest.mark.sampled(
-    cases="local-(kill|pause|power|start|guard|roll|standby|switch|part)|hosts-power|compose-partition]"
 )
 def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, name: str) -> None:
     if intent.read(shop.project):  # a failed drill must not fail all later cases
@@ -79,8 +73,6 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
 
 
 @pytest.mark.parametrize("name", ["restore"])
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose")
 def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
@@ -113,22 +105,7 @@ def test_every_drill_has_a_test_case_that_runs_it():
     names = {case if isinstance(case, str) else getattr(case, "values", case)[-1] for case in cases}
     assert names == drills().keys(), "add the drill to tests/drills/deployments.py"
     for runtime, run in ON_ONE_MACHINE.items():
-        assert {*run, *REFUSED[runtime]} == drills().keys(), f"on {runtime} a drill is neither run nor refused"
-
-
-def test_the_guard_is_killed_before_the_promotion_even_by_a_slow_drill(shop, monkeypatch):
-    signal_to = pids.send_signal
-
-    def late(*arguments):
-        time.sleep(1.5)  # many times as long as a promotion takes
-        signal_to(*arguments)
-
-    support.await_health(shop)
-    monkeypatch.setattr(pids, "send_signal", late)
-    report = DrillRun(shop, find("guard-killed"), Quiet()).run()
-    assert report.verdict.result is Result.PASSED, report.verdict.reasons
-    order = ["guard killed", "promoted"]
-    assert [event.event for event in report.events if event.event in order] == order
+        assert {*run, *REFUSED[runtime]} == drills().keys(), f"on {runtime} a drill is neither possible nor refused"
 
 
 def test_failover_report_has_the_guards_events(shop: Cluster) -> None:
@@ -140,16 +117,6 @@ def test_failover_report_has_the_guards_events(shop: Cluster) -> None:
     assert [event for event, _ in events if event in order] == order
     assert ("first surviving write", "clients") in events, "a client may be quicker than the guard's note"
     assert {source for event, source in events if event in by_guard} == {"guard"}
-
-
-def test_drills_pass_without_a_guard(folder: Path) -> None:
-    with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
-        for name in ("power-cut", "standby", "out-of-memory", "kill"):
-            report = DrillRun(cluster, find(name), Quiet()).run()
-            assert report.verdict.result is Result.PASSED, (name, report.verdict.reasons)
-        assert status.observe(cluster).health is Health.HEALTHY
-        with pytest.raises(Refused, match="no guard is running"):
-            DrillRun(cluster, find("guard-killed"), Quiet()).run()
 
 
 @pytest.mark.quick

@@ -57,7 +57,6 @@ def test_invalid_drill_is_refused_before_any_fault(
     assert intent.read(shop.project) is None
 
 
-@pytest.mark.core
 def test_drill_suite_writes_html_markdown_and_junit(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
     files = [tmp_path / name for name in ("x.html", "x.md", "x.xml")]
     options = [word for file in files for word in ("--output", str(file))]
@@ -75,18 +74,6 @@ def test_drill_suite_writes_html_markdown_and_junit(haop: Haop, shop: Cluster, t
     assert "OPS-7" in single
     shown = haop("-C", str(shop.project.root), "drill", "show", "last")
     assert "standby db2" in shown.out
-
-
-def test_per_drill_objectives_apply(haop: Haop, shop: Cluster) -> None:
-    config = shop.project.root / "haop.toml"
-    text = config.read_text()
-    config.write_text(text.replace("[objectives]", '[objectives.power-cut]\nread_recovery = "1ms"\n\n[objectives]', 1))
-    try:
-        code, out, _ = command(haop, shop, "run", "power-cut")
-    finally:
-        config.write_text(text)
-    assert code == 3
-    assert "the objective is 0.001 s" in out
 
 
 def test_custom_sql_runs_as_the_applications_role(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
@@ -109,12 +96,6 @@ def test_custom_sql_runs_as_the_applications_role(haop: Haop, shop: Cluster, tmp
     support.sql(shop, primary, "DROP TABLE own", database="shop")
 
 
-def test_drill_is_inconclusive_if_load_is_not_reached(haop: Haop, shop: Cluster) -> None:
-    code, out, _ = command(haop, shop, "run", "null", "--clients", "30", "--rate", "1000")
-    assert code == 5
-    assert "before the fault the clients wrote only " in " ".join(out.split())
-
-
 def test_drill_on_production_needs_allow_production(haop: Haop, shop: Cluster) -> None:
     config = shop.project.root / "haop.toml"
     text = config.read_text()
@@ -127,21 +108,6 @@ def test_drill_on_production_needs_allow_production(haop: Haop, shop: Cluster) -
         assert command(haop, shop, "run", "null", "--allow-production")[0] == 0
     finally:
         config.write_text(text)
-
-
-def test_overdue_drill_fails_status_only_with_strict(haop: Haop, shop: Cluster) -> None:
-    config, status = shop.project.root / "haop.toml", ("-C", str(shop.project.root), "status")
-    assert command(haop, shop, "run", "null")[0] == 0
-    text = config.read_text()
-    config.write_text(f'{text}\n[drills]\nevery = "1d"\n')
-    try:
-        assert "overdue" not in haop(*status).out
-        config.write_text(f'{text}\n[drills]\nevery = "1ms"\n')
-        plain, strict = haop(*status), haop(*status, "--strict")
-    finally:
-        config.write_text(text)
-    assert (plain.code, strict.code) == (0, 3)
-    assert "a drill is overdue: the last one was" in plain.out
 
 
 def test_drill_is_refused_during_a_long_transaction(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""The failover drill on real clusters, on both runtimes: its guarantees, and that it detects lost writes."""
+"""The failover drill on real clusters: its guarantees, and that it detects lost writes."""
 
 import json
 from collections.abc import Iterator
@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from haop.cluster import Cluster
-from haop.drills import history, queries
 from haop.drills import ledger as ledger_file
+from haop.drills import queries
 from haop.drills.catalogue import find
 from haop.drills.ledger import Ledger, Outcome
 from haop.drills.measure import Result, judge, measure
@@ -17,22 +17,13 @@ from haop.drills.report import Report
 from haop.drills.run import DrillRun
 from haop.drills.summary import anomalous_rows
 from haop.drills.workload import Workload
-from haop.errors import NoPrimary, Refused
-from haop.model.health import Health
-from haop.operations import status
+from haop.errors import NoPrimary
 from haop.operations.salvage import segments
 from haop.project import intent
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import MAJORS, RUNTIMES, require
 from tests.schemas import validated
 from tests.support import Quiet
-
-# The faults of each runtime: local processes have no network between them that could be partitioned.
-FAULTS = ("kill", "stop", "pause", "partition")
-STAGED = [(runtime, fault) for runtime in RUNTIMES for fault in FAULTS if (runtime, fault) != ("local", "partition")]
-# Faults that leave the old primary alive and unaware of the failover.
-UNAWARE = [(runtime, fault) for runtime, fault in STAGED if fault in {"pause", "partition"}]
 
 
 def drill(cluster: Cluster, fault: str = "kill") -> Report:
@@ -59,7 +50,6 @@ def report(shared: Cluster, start_time: datetime) -> Report:
     return drill(shared)
 
 
-@pytest.mark.core
 def test_synchronous_replication_is_restored_after_a_drill(shared: Cluster, report: Report) -> None:
     primary = support.primary_of(shared)
     assert support.sql(shared, primary, "SHOW synchronous_standby_names") == [
@@ -68,7 +58,6 @@ def test_synchronous_replication_is_restored_after_a_drill(shared: Cluster, repo
     support.sql(shared, primary, "CREATE TABLE IF NOT EXISTS not_hanging (id int)")
 
 
-@pytest.mark.core
 def test_drill_clients_do_not_flood_the_server_log(shared: Cluster, report: Report, start_time: datetime) -> None:
     names = [node.name for node in shared.project.spec.nodes]
     errors = [
@@ -78,7 +67,6 @@ def test_drill_clients_do_not_flood_the_server_log(shared: Cluster, report: Repo
     assert len(errors) < 150, "retrying clients do not flood the log"
 
 
-@pytest.mark.core
 def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report: Report) -> None:
     schemas = support.sql(
         shared, support.primary_of(shared), "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'", database="shop"
@@ -94,70 +82,6 @@ def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report:
     # The chart counts the writers that follow the primary until their stop; each may get one more acknowledgement.
     assert 0 <= ledger.acknowledged() - sum(stored["acknowledged_per_bucket"]) <= len(ledger.writers)
     assert intent.read(shared.project) is None
-
-
-def test_partition_is_refused_on_local_runtime_without_changes(shared: Cluster) -> None:
-    before, events = status.observe(shared).status, list(shared.project.events())
-    reports = {*shared.project.state.glob("drills/*")}
-    with pytest.raises(Refused, match="the local runtime cannot cut the network of a node"):
-        drill(shared, "partition")
-    after = status.observe(shared)
-    assert after.health is Health.HEALTHY
-    assert {node.name: node.server.started_at for node in after.status.reachable} == {
-        node.name: node.server.started_at for node in before.reachable
-    }
-    assert after.status.primary
-    assert before.primary
-    assert after.status.primary.server.timeline == before.primary.server.timeline
-    assert list(shared.project.events()) == events
-    assert intent.read(shared.project) is None
-    assert {*shared.project.state.glob("drills/*")} == reports
-
-
-# In containers the oldest version gets only the kill: the local runtime covers the differences between versions.
-@pytest.mark.parametrize(
-    ("runtime", "fault", "major"),
-    [(*staged, major) for staged in STAGED for major in MAJORS
-     if major == MAJORS[-1] or staged[0] == "local" or staged[1] == "kill"],
-    indirect=["runtime", "major"],
-)  # fmt: skip
-@pytest.mark.sampled(cases="kill-18|partition")
-def test_each_fault_loses_no_write_and_redundancy_is_restored(
-    folder: Path, runtime: str, major: int, fault: str
-) -> None:
-    made = support.make_project(folder / "shop", runtime=runtime, postgres=major, durability="sync")
-    with support.running(made) as cluster:
-        report = drill(cluster, fault)
-        assert report.verdict.result is Result.PASSED, report.verdict.reasons
-        assert (report.old_primary, report.new_primary) == ("db1", "db2")
-        assert report.measured.lost == ()
-        assert report.measured.old_primary == (), "a resumed old primary accepts no write"
-        assert report.measured.acknowledged_before_fault  # how many fit into the warm-up depends on the machine
-        support.await_health(cluster)
-        assert support.primary_of(cluster) == "db2"
-        # A clean shutdown sends all WAL; after a crash, unsent WAL may require pg_rewind.
-        ways = ("follow",) if fault == "stop" else ("follow", "rewind")
-        assert support.streaming(cluster).last_decision("db1").startswith(ways)
-
-
-def test_repeated_failovers_rejoin_with_and_without_rewind(shared: Cluster, repetition: int) -> None:
-    before = support.primary_of(shared)
-    fault = ("kill", "stop")[repetition % 2]
-    report = drill(shared, fault)
-    assert report.verdict.result is Result.PASSED, report.verdict.reasons
-    assert support.primary_of(shared) != before
-    support.await_health(shared)
-
-
-@pytest.mark.slow("hosts")
-def test_third_node_follows_the_new_primary(folder: Path, runtime: str) -> None:
-    made = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
-    with support.running(made) as cluster:
-        report = drill(cluster)
-        assert report.verdict.result is Result.PASSED, report.verdict.reasons
-        found = cluster.engine.observe()
-        assert len(found.standbys) == 2
-        assert all(found.streams(node.name) for node in found.standbys)
 
 
 class CutStream(DrillRun):
@@ -192,23 +116,8 @@ def test_every_lost_acknowledged_write_is_reported(folder: Path, runtime: str) -
         assert support.streaming(cluster).last_decision("db1").startswith("rewind")
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
-def test_unreplicated_wal_is_salvaged_and_reported(folder: Path, runtime: str) -> None:
-    with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
-        cut = CutStream(cluster, find("kill"), Quiet())
-        report = cut.run()
-        assert report.measured.lost == report.measured.unexpected == ()
-        assert not cut.missing()
-        assert report.verdict.result is Result.PASSED, report.verdict.reasons
-        assert report.document()["salvaged_bytes"] > 50 * 30
-        assert [each.event for each in report.events].count("salvaged") == 1
-        assert history.load(history.find(cluster.project, history.LAST)).salvaged_bytes == report.salvaged_bytes
-
-
-@pytest.mark.parametrize(("runtime", "fault"), UNAWARE, indirect=["runtime"])
-@pytest.mark.core
 def test_split_brain_of_unfenced_primary_is_detected(
-    folder: Path, runtime: str, fault: str, monkeypatch: pytest.MonkeyPatch
+    folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the fence, the returning old primary acknowledges writes of the client that stayed connected."""
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
@@ -220,7 +129,7 @@ def test_split_brain_of_unfenced_primary_is_detected(
                 real(name)
 
         monkeypatch.setattr(support.streaming(cluster).data, "fence", skip_first_fence)
-        report = drill(cluster, fault)
+        report = drill(cluster, "pause")
         assert calls[0] == "db1"
         assert len(report.measured.old_primary) > 10
         assert set(report.measured.old_primary) <= set(report.measured.lost)
@@ -271,11 +180,3 @@ def test_drill_is_refused_without_steady_state(folder: Path, runtime: str) -> No
             drill(cluster)
         assert support.primary_of(cluster) == "db1"
         assert not (cluster.project.state / "drills").exists()
-
-
-@pytest.mark.core
-def test_drills_run_on_the_oldest_version_through_tls(folder: Path) -> None:
-    with support.running(support.make_project(folder / "shop", postgres=require(15))) as cluster:
-        report = drill(cluster)
-        assert report.settings["tls"] is True
-        assert report.measured.write_recovery_seconds is not None

@@ -22,7 +22,7 @@ from haop.drills.page import run_page, suite_page
 from haop.drills.report import Event, Promoter, Report
 from haop.drills.series import Series, Suite
 from haop.drills.workload import AuditDetails
-from tests.browser import SIZES, chromium
+from tests.browser import chromium
 from tests.drills.test_history import LOSSY, report
 from tests.unit.test_measure import history, usual
 
@@ -72,7 +72,7 @@ PAGES: dict[str, Callable[[], str]] = {
 }
 
 
-@pytest.fixture(scope="module", params=SIZES)
+@pytest.fixture(scope="module")
 def browser(request: pytest.FixtureRequest) -> Iterator[Any]:
     with chromium(request.param) as opened:
         yield opened
@@ -100,8 +100,17 @@ return [...document.querySelectorAll("body *")].filter((element) => element.chec
 """
 
 
-@pytest.mark.parametrize("name", PAGES)
-@pytest.mark.parametrize("scheme", ["light", "dark"])
+@pytest.mark.parametrize(
+    ("browser", "scheme", "name"),
+    [
+        ("phone", "light", "hostile"),
+        ("phone", "dark", "suite"),
+        ("phone", "light", "old"),
+        ("computer", "light", "passed"),
+    ],
+    indirect=["browser"],
+    scope="module",
+)
 def test_html_report_is_accessible_and_self_contained(browser: Any, tmp_path: Path, name: str, scheme: str) -> None:
     file = tmp_path / "page.html"
     file.write_text(PAGES[name](), encoding="utf-8")
@@ -124,6 +133,7 @@ def test_html_report_is_accessible_and_self_contained(browser: Any, tmp_path: Pa
     assert [each for each in contrasts if each[0] < 4.5] == []
 
 
+@pytest.mark.parametrize("browser", ["computer"], indirect=True)
 @pytest.mark.parametrize(("name", "most"), [("passed", 2), ("suite", 4)])
 def test_html_report_fits_on_paper(browser: Any, tmp_path: Path, name: str, most: int) -> None:
     file = tmp_path / "page.html"

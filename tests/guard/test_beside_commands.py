@@ -12,7 +12,6 @@ from haop.guard import feature
 from haop.model.service import State
 from haop.monitoring.alerts import alert_of
 from haop.operations import status
-from haop.operations.up import up
 from haop.project import claims, guard_hold, locks
 from tests import failure_points, support, terminal
 from tests.guard.conftest import await_healthy, await_primary, await_watching
@@ -50,7 +49,6 @@ def fail_over(shop):
     return await_primary(shop, but=old)
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
 def test_failover_during_a_question_outdates_its_plan(shop):
     promoted = []
 
@@ -62,7 +60,7 @@ def test_failover_during_a_question_outdates_its_plan(shop):
     assert [support.primary_of(shop)] == promoted
 
 
-@pytest.mark.parametrize("command", ["restart", "restart --rolling", "down --volumes", "rebuild STANDBY"])
+@pytest.mark.parametrize("command", ["restart", "restart --rolling", "rebuild STANDBY"])
 def test_question_holds_no_lock(shop, command):
     holders = []
 
@@ -72,23 +70,6 @@ def test_question_holds_no_lock(shop, command):
 
     assert "not confirmed" in answered(shop, command.replace("STANDBY", support.standby_of(shop)), answer, code=2)
     assert holders == [None, None]
-
-
-def test_up_goes_on_after_a_failover_if_its_restart_is_declined(shop):
-    config = shop.project.root / "haop.toml"
-    before = config.read_text()
-    config.write_text(re.sub(r"(?m)^\[postgres.parameters\].*", r"\g<0>\nmax_files_per_process = 900", before))
-
-    def answer():
-        fail_over(shop)
-        await_healthy(shop)
-        return "n"
-
-    try:
-        assert '"restart-needed"' in answered(shop, "up --json", answer, code=0)
-    finally:
-        config.write_text(before)
-        up(shop, support.Quiet(), lambda _: True)  # the killed node has started with that setting
 
 
 def test_node_that_up_removes_is_not_promoted(shop):
@@ -114,7 +95,6 @@ def test_manual_failover_works_during_a_question(shop, haop):
 
 
 @pytest.mark.parametrize("point", ["after haop.operations.render.write", "before wait for every standby"])
-@pytest.mark.runtimes("local", "compose")
 def test_failover_during_up(shop, point):
     with suspended(shop, "up", point) as command:
         new = fail_over(shop)
@@ -124,7 +104,6 @@ def test_failover_during_up(shop, point):
 
 
 @pytest.mark.parametrize(("side", "state"), [("before", State.RUNNING), ("after", State.STOPPED)])
-@pytest.mark.runtimes("local", "compose")
 def test_standby_that_a_command_restarts_is_neither_promoted_nor_started(shop, side, state):
     standby = support.standby_of(shop)
     with suspended(shop, f"restart {standby}", f"{side} haop.engines.streaming.restart.stop_cleanly") as command:

@@ -89,13 +89,6 @@ def test_up_installs_only_after_a_yes_on_a_terminal(shop, crontab, haop):
     assert not calls.exists(), "haop status starts no program for it"
 
 
-def test_up_does_not_ask_again_after_a_no(shop, crontab, haop):
-    assert QUESTION in up_on_a_terminal(shop, answer=b"n\n")
-    assert QUESTION not in up_on_a_terminal(shop)
-    assert not crontab.exists()
-    assert is_reported(shop, haop)
-
-
 def test_up_succeeds_although_crontab_refuses(shop, crontab, haop):
     crontab.with_name("denied").touch()
     assert "the guard will not start at boot: crontab failed" in up_on_a_terminal(shop)

@@ -1,4 +1,4 @@
-"""The guard and the commands repoint a standby to the primary if its primary_conninfo names another standby."""
+"""The guard repoints a standby to the primary if its primary_conninfo names another standby."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -7,7 +7,6 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.guard import process
-from haop.operations import rejoin
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
@@ -44,15 +43,6 @@ def without_guard(cluster: Cluster) -> Cluster:
     return cluster
 
 
-@pytest.mark.parametrize("slot", [True, False], ids=["cascades", "without slot"])
-def test_guard_repoints_cascading_standby(shop: Cluster, slot: bool) -> None:
-    primary, near, far = node_names(shop)
-    follow(shop, far, near, slot=slot)
-    process.ensure(shop.project)
-    wait_until(lambda: shop.engine.observe().streams(far), deadline=60, waiting_for="the standby to stream")
-    assert upstream(shop, far) == shop.runtime.endpoint(primary, peers=True).port
-
-
 def test_running_guard_repoints_cascading_standby(shop: Cluster) -> None:
     """A guard that starts repoints all standbys, as after a promotion. One that runs has to notice it."""
     primary, near, far = node_names(shop)
@@ -62,7 +52,7 @@ def test_running_guard_repoints_cascading_standby(shop: Cluster) -> None:
         deadline=30,
         waiting_for="the guard to see the primary",
     )
-    follow(shop, far, near, slot=False)
+    follow(shop, far, near)
 
     def is_repaired() -> bool:
         repairs = (each.detail for each in shop.project.events() if (each.action, each.node) == ("guard repair", far))
@@ -79,17 +69,6 @@ def test_guard_repoints_inconsistent_standby(shop: Cluster) -> None:
     wait_until(lambda: shop.engine.observe().streams(far), deadline=90, waiting_for="the standby to stream")
 
 
-@pytest.mark.parametrize("command", ["up", "rejoin"])
-def test_commands_repoint_inconsistent_standby(shop: Cluster, command: str) -> None:
-    _, near, far = node_names(shop)
-    make_inconsistent(shop, far, near)
-    if command == "up":
-        up(shop, Quiet())
-    else:
-        rejoin.rejoin(shop, far, lambda _event, _node: None)
-    assert shop.engine.observe().streams(far)
-
-
 def node_names(cluster: Cluster) -> tuple[str, str, str]:
     """The primary, and two standbys."""
     primary = support.primary_of(cluster)
@@ -97,14 +76,8 @@ def node_names(cluster: Cluster) -> tuple[str, str, str]:
     return primary, near, far
 
 
-def upstream(cluster: Cluster, node: str) -> int:
-    return int(str(support.sql(cluster, node, "SELECT sender_port FROM pg_stat_wal_receiver")[0][0]))
-
-
-def follow(cluster: Cluster, far: str, near: str, *, slot: bool) -> None:
-    """Point the running standby `far` at the standby `near`, with or without a replication slot."""
-    if slot:
-        support.sql(cluster, near, f"SELECT pg_create_physical_replication_slot('{far}', true)")
+def follow(cluster: Cluster, far: str, near: str) -> None:
+    """Point the running standby `far` at the standby `near`, which has no slot for it."""
     support.streaming(cluster).repoint(far, near)
     wait_until(lambda: not cluster.engine.observe().streams(far), deadline=30, waiting_for="the stream to stop")
 

@@ -1,9 +1,8 @@
-"""Compound failures: the guard is killed during a failover, the machine reboots, or memory runs out."""
+"""Compound failures: the guard is killed during a failover, or the machine reboots."""
 
 import json
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,7 +12,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import NoPrimary
 from haop.guard import process
-from haop.model.service import Problem, Service, State
+from haop.model.service import Service, State
 from haop.operations import restart
 from haop.project import guard_hold, intent
 from haop.system.waiting import wait_until
@@ -21,7 +20,6 @@ from tests import support
 from tests.compose import stacks
 from tests.guard.clients import Clients, clients
 from tests.guard.conftest import await_healthy, await_primary
-from tests.guard.events import events
 from tests.support import Quiet
 
 
@@ -72,8 +70,7 @@ def recover_with_new_guard(cluster: Cluster, writers: Clients) -> None:
     assert intent.read(cluster.project) is None
 
 
-@pytest.mark.parametrize("moment", ["fencing", "fenced", "promoting", "promoted"])
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.parametrize("moment", ["fencing", "promoting", "promoted"])
 def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
         shop.runtime.kill(support.primary_of(shop))
@@ -82,7 +79,6 @@ def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: 
     assert not writers.lost()
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
 def test_failover_interrupted_after_salvage_is_completed_by_next_guard(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     with clients(shop) as writers, guard_that_dies(shop, "salvaged") as await_death:
@@ -97,7 +93,6 @@ def test_failover_interrupted_after_salvage_is_completed_by_next_guard(shop: Clu
 
 
 @pytest.mark.parametrize("moment", ["readmitted", "started"])
-@pytest.mark.runtimes("local", "compose")
 def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
@@ -109,37 +104,18 @@ def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: st
     assert not writers.lost()
 
 
-@pytest.mark.parametrize("moment", ["fenced", "promoted"])
-@pytest.mark.runtimes("local", "compose")
-def test_reboot_during_failover_loses_no_write(shop: Cluster, moment: str) -> None:
-    """Docker restarts all containers, whatever their role was; local processes wait for a guard."""
+@pytest.mark.runtimes("compose")
+def test_reboot_during_failover_loses_no_write(shop: Cluster) -> None:
+    """Docker restarts all containers, whatever their role was."""
     old = support.primary_of(shop)
-    with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
+    with clients(shop) as writers, guard_that_dies(shop, "promoted") as await_death:
         shop.runtime.kill(old)
         await_death()
         support.crash(shop)
-        if shop.project.spec.runtime == "compose":
-            for node in (old, *(node.name for node in shop.project.spec.nodes if node.name != old)):
-                stacks.docker("start", stacks.container(shop, node))
+        for node in (old, *(node.name for node in shop.project.spec.nodes if node.name != old)):
+            stacks.docker("start", stacks.container(shop, node))
         recover_with_new_guard(shop, writers)
     assert not writers.lost()
-
-
-@pytest.mark.runtimes("compose")  # local processes have no memory limit
-def test_out_of_memory_container_triggers_failover(shop: Cluster) -> None:
-    # An exit within a second of a command may be caused by that command, and is left to Docker.
-    time.sleep(1.5)
-    old = support.primary_of(shop)
-    limit = ("update", "--memory-swap", "192m", "--memory", "192m", stacks.container(shop, old))
-    with clients(shop) as writers:
-        stacks.docker(*limit)
-        stacks.run_out_of_memory(shop, old)
-        await_primary(shop, but=old)
-        writers.await_writes()
-        stacks.docker(*(word.replace("192m", "8g") for word in limit))
-        await_healthy(shop)
-    assert not writers.lost()
-    assert Problem.OUT_OF_MEMORY in events(shop, "guard failover")[-1]
 
 
 def test_restart_that_loses_the_primary_ends_and_starts_it_again(

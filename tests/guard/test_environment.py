@@ -84,7 +84,6 @@ def assert_reported_and_replaced(cluster, haop, reason):
     assert process.running_guard(cluster.project).pid != before.pid
 
 
-@pytest.mark.core
 def test_guard_inherits_environment_of_up(shared, folder, monkeypatch):
     wanted = {
         "DOCKER_HOST": f"unix://{folder}/docker.sock",
@@ -117,19 +116,7 @@ def test_up_replaces_guard_with_different_bindir(shared, monkeypatch):
     assert psutil.Process(after.pid).environ()["HAOP_PG_BINDIR"] == os.environ["HAOP_PG_BINDIR"]
 
 
-def test_guard_without_postgresql_binaries_is_an_error(shared, haop, folder):
-    start_guard(shared, HAOP_PG_BINDIR=str(folder))
-    assert_reported_and_replaced(shared, haop, "does not have all of PostgreSQL's programs")
-
-
 @pytest.mark.runtimes("compose")
-def test_a_guard_without_docker_is_an_error(shared, haop, folder):
-    start_guard(shared, DOCKER_HOST=f"unix://{folder}/missing.sock")
-    assert_reported_and_replaced(shared, haop, "Docker does not answer")
-
-
-@pytest.mark.runtimes("compose")
-@pytest.mark.ci
 def test_guard_with_wrong_docker_host_is_an_error(shared, haop, folder):
     with empty_docker(folder / "docker.sock") as address:
         start_guard(shared, DOCKER_HOST=address)

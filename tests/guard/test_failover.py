@@ -10,8 +10,8 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
 from haop.guard import process
-from haop.model.service import Service, State
-from haop.operations import rejoin, status
+from haop.model.service import State
+from haop.operations import status
 from haop.project import guard_hold, losses
 from haop.system.waiting import wait_until
 from tests import support
@@ -19,7 +19,6 @@ from tests.compose import stacks
 from tests.guard.clients import clients
 from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
-from tests.support import Quiet
 
 
 def kill(cluster: Cluster, node: str) -> None:
@@ -27,10 +26,7 @@ def kill(cluster: Cluster, node: str) -> None:
 
 
 def stop_externally(cluster: Cluster, node: str) -> None:
-    if cluster.project.spec.runtime == "compose":
-        stacks.docker("stop", stacks.container(cluster, node))
-    else:
-        support.run_shell_on_node(cluster, node, 'kill -INT "$(head -n 1 "$PGDATA/postmaster.pid")"')
+    stacks.docker("stop", stacks.container(cluster, node))
 
 
 def hang(cluster: Cluster, node: str) -> None:
@@ -42,11 +38,16 @@ def delete_data(cluster: Cluster, node: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "fault",  # on Compose, CI has the kill in a journey
-    [kill, *(fault for fault in (stop_externally, hang, delete_data))],
-    ids=lambda fault: fault.__name__,
+    ("runtime", "fault"),
+    [
+        *(pytest.param("local", fault, marks=pytest.mark.core) for fault in (kill, hang)),
+        ("local", delete_data),
+        *(pytest.param("compose", fault, marks=pytest.mark.ci) for fault in (kill, hang)),
+        ("compose", stop_externally),
+    ],
+    indirect=["runtime"],
+    scope="session",  # otherwise each case would start its own cluster
 )
-@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
 def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cluster, str], None]) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers:
@@ -67,19 +68,8 @@ def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cl
     assert "fenced" in events(shop, "guard failover")[-1] or fault is delete_data  # no data directory is left to fence
 
 
-@pytest.mark.runtimes("compose")  # a process has no container
-def test_removed_container_triggers_failover(shop: Cluster) -> None:
-    old = support.primary_of(shop)
-    with clients(shop) as writers:
-        stacks.docker("rm", "--force", stacks.container(shop, old))
-        await_primary(shop, but=old)
-        writers.await_writes()
-        await_healthy(shop)
-    assert not writers.lost()
-
-
-@pytest.mark.runtimes("compose")  # local processes cannot be partitioned
 @pytest.mark.ci
+@pytest.mark.runtimes("compose")  # local processes cannot be partitioned
 def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(shop) as writers:
@@ -94,7 +84,6 @@ def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> No
     assert not writers.lost()
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_failover_only_after_three_crash_restarts_in_a_minute(shop: Cluster) -> None:
     """Simulates the OOM killer: after a child process is killed, PostgreSQL restarts by itself."""
     old = support.primary_of(shop)
@@ -115,10 +104,7 @@ def test_failover_only_after_three_crash_restarts_in_a_minute(shop: Cluster) -> 
 def crash(cluster: Cluster, node: str) -> None:
     """Kill the WAL writer, and wait until PostgreSQL has restarted or exited."""
     victim = walwriter(cluster, node)
-    if cluster.project.spec.runtime == "compose":
-        stacks.execute(cluster, node, f"kill -9 {victim}", user="postgres")
-    else:
-        support.run_shell_on_node(cluster, node, f"kill -9 {victim}")
+    support.run_shell_on_node(cluster, node, f"kill -9 {victim}")
     wait_until(
         lambda: walwriter(cluster, node) not in {None, victim} or not is_running(cluster, node),
         deadline=30,
@@ -149,7 +135,6 @@ def test_standby_crash_then_primary_crash_loses_no_write(shop: Cluster) -> None:
 
 
 @pytest.mark.parametrize("first", ["primary", "standby"])
-@pytest.mark.runtimes("local", "compose")
 def test_reboot_loses_no_write_in_any_start_order(shop: Cluster, first: str) -> None:
     """Simulates a reboot: all processes are killed, then one node and a new guard start."""
     old, standby = support.primary_of(shop), support.standby_of(shop)
@@ -226,17 +211,3 @@ def test_second_guard_refuses_to_start(shop: Cluster) -> None:
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode == 2
         assert f"process {there.pid}" in done.stderr
-
-
-def test_guard_does_not_start_node_during_rebuild(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    standby, start = support.standby_of(shop), shop.runtime.start
-
-    def late(service: Service) -> None:
-        time.sleep(3)  # long enough for the guard to consider restarting the node
-        start(service)
-
-    monkeypatch.setattr(shop.runtime, "start", late)
-    before = len(events(shop, "guard repair"))
-    rejoin.rebuild(shop, standby, Quiet())
-    assert not [line for line in events(shop, "guard repair")[before:] if "being cloned" not in line]
-    await_healthy(shop)

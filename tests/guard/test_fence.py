@@ -1,7 +1,5 @@
 """The guard enforces fencing: it kills a server on a fenced data directory, even while paused."""
 
-import pytest
-
 from haop.cluster import Cluster
 from haop.operations import failover
 from haop.project import guard_hold
@@ -14,7 +12,6 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_paused_guard_kills_server_on_fenced_data(shop: Cluster) -> None:
     old = support.primary_of(shop)
     guard_hold.pause(shop.project, None, "a test")

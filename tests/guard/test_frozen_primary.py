@@ -16,7 +16,6 @@ from tests.guard.conftest import await_primary, await_watching
 from tests.guard.events import await_event
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_frozen_primary_fails_over_only_after_stopped_after(runtime: str) -> None:
     with support.folder() as folder:
         config = support.make_project(folder / "shop", runtime=runtime, guard=True).project.root / "haop.toml"

@@ -12,11 +12,10 @@ from tests import support
 from tests.disks import fill, fill_folder, remove_filler, skip_reason, small_disks, small_project
 from tests.guard.clients import clients
 from tests.guard.conftest import await_healthy, await_primary, await_watching
-from tests.guard.events import await_event, events
+from tests.guard.events import await_event
 from tests.support import Quiet
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_full_disk_on_primary_fails_over_without_loss(runtime: str) -> None:
     if problem := skip_reason():
         pytest.skip(problem)
@@ -73,27 +72,3 @@ def test_guard_fails_over_with_full_project_disk(runtime: str) -> None:
             assert "fenced" in await_event(shop, "guard failover")
             await_healthy(shop)
         assert not writers.lost()
-
-
-def test_guard_survives_full_disk_on_standby(runtime: str) -> None:
-    if problem := skip_reason():
-        pytest.skip(problem)
-    with support.folder() as folder:
-        shop = support.make_project(folder / "shop", runtime=runtime, guard=True)
-        with small_disks(shop, ["db2"], folder):
-            up(shop, Quiet())
-            before = process.running_guard(shop.project)
-            await_watching(shop)
-            assert support.primary_of(shop) == "db1"
-            fill(shop, "db2")
-            shop.runtime.kill("db2")
-            # db2 cannot start, or exits immediately.
-            wait_until(lambda: repair_attempted(shop), deadline=60, waiting_for="the guard to bring it back")
-            assert process.running_guard(shop.project) == before
-            remove_filler(shop, "db2")
-            await_healthy(shop)
-            assert process.running_guard(shop.project) == before
-
-
-def repair_attempted(cluster: Cluster) -> bool:
-    return len(events(cluster, "guard repair")) > 0

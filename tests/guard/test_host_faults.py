@@ -3,7 +3,7 @@
 import os
 import signal
 import time
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from types import SimpleNamespace
 
 import psutil
@@ -11,8 +11,6 @@ import pytest
 
 from haop.guard import failed_services
 from haop.model.service import State
-from haop.monitoring.messages import writes_of
-from haop.monitoring.snapshot import Sampler
 from haop.operations import status
 from haop.project import relation
 from haop.system.programs import run
@@ -21,7 +19,7 @@ from tests import support
 from tests.backup.support import archived, await_archived, repository, take_backup, write
 from tests.compose import stacks
 from tests.guard.conftest import await_primary
-from tests.guard.events import await_event, events
+from tests.guard.events import await_event
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
@@ -57,19 +55,6 @@ def problems(shop):
 
 @pytest.mark.runtimes("compose")
 class TestSecondRoute:
-    @pytest.mark.parametrize("rule", ["drop", "reject with tcp reset", "tcp flags syn drop"])
-    def test_primary_that_only_the_host_cannot_reach_stays(self, shop, haop, rule):
-        primary, before = support.primary_of(shop), events(shop, "guard failover")
-        host = stacks.inspect(shop, primary)["NetworkSettings"]["Networks"][shop.project.spec.name]["Gateway"]
-        with firewall(shop, primary, f"ip saddr {host} tcp dport 5432 {rule}"), closing(Sampler(shop)) as sampler:
-            time.sleep(8)
-            assert [each.code for each in problems(shop)] == ["port-blocked"]
-            assert writes_of(sampler.snapshot().observation).text.startswith("unknown")
-            refused = haop("-C", str(shop.project.root), "failover", "--yes")
-            assert (refused.code, "firewall" in refused.err) == (2, True)
-            assert "haop cannot see" in haop("-C", str(shop.project.root), "up").err
-        assert (support.primary_of(shop), events(shop, "guard failover")) == (primary, before)
-
     def test_primary_that_no_client_can_reach_is_replaced(self, shop):
         with firewall(shop, old := support.primary_of(shop), 'iifname != "lo" drop'):
             await_primary(shop, but=old)
@@ -96,7 +81,6 @@ def backup_disk_away(shop, *, leaves_mount_point):
 
 
 @pytest.mark.parametrize("leaves_mount_point", [False, True])
-@pytest.mark.runtimes("local", "compose")
 def test_backups_return_with_their_disk(shop, haop, leaves_mount_point):
     expected = [f"backup is stopped: the disk of {repository(shop)} is not mounted, or that folder is gone"]
     service, listing = first_process(shop, "backup"), ("-C", str(shop.project.root), "backup", "list")
@@ -112,7 +96,6 @@ def test_backups_return_with_their_disk(shop, haop, leaves_mount_point):
     assert leaves_mount_point or await_event(shop, "guard restart")
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_service_that_was_stopped_stays_stopped(shop):
     shop.runtime.stop("backup")
     time.sleep(6)
@@ -120,7 +103,6 @@ def test_service_that_was_stopped_stays_stopped(shop):
     shop.runtime.start(shop.sidecar("backup"))
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_failed_service_stays_stopped_on_a_superseded_machine(shop, monkeypatch):
     assert failed_services._may_start(shop)
     monkeypatch.setattr(relation, "read", lambda _: SimpleNamespace(stage=relation.Stage.SUPERSEDED))

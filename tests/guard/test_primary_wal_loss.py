@@ -3,8 +3,6 @@
 import os
 import signal
 
-import pytest
-
 from haop.cluster import Cluster
 from haop.guard import process
 from haop.model.lsn import Lsn
@@ -18,7 +16,6 @@ from tests.postgres.test_salvage import damage
 from tests.soak import invariants
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_guard_reports_wal_lost_in_crash_recovery(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     guard_hold.pause(shop.project, None, "a test")

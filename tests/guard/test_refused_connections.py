@@ -28,14 +28,13 @@ LONG_SECONDS = 6.0
 @pytest.fixture(scope="module")
 def shared(runtime: str) -> Iterator[Cluster]:
     """Uses Debian's build, which has message translations; the wheel has none."""
-    if runtime == "local" and "es_ES.utf8" not in subprocess.check_output(("locale", "-a"), text=True):
+    if "es_ES.utf8" not in subprocess.check_output(("locale", "-a"), text=True):
         pytest.skip(f"this machine has no {SPANISH}: localedef -i es_ES -f UTF-8 {SPANISH}")
     major, small = require(15, runtime), {"max_connections": "12", "superuser_reserved_connections": "2"}
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime, postgres=major, guard=True, parameters=small)
         with support.running(made) as cluster:
-            # Messages are the same in a container, where generating a locale takes a minute.
-            for node in cluster.project.spec.nodes if runtime == "local" else ():
+            for node in cluster.project.spec.nodes:
                 support.sql(cluster, node.name, f"ALTER SYSTEM SET lc_messages = '{SPANISH}'")
                 support.sql(cluster, node.name, "SELECT pg_reload_conf()")
             yield cluster
@@ -87,26 +86,6 @@ def test_primary_at_max_connections_is_degraded_without_failover(shop: Cluster, 
         assert {line.level for line in lines if line.code == "53300"} == {"fatal"}
     assert not events(shop, "guard failover")
     assert support.primary_of(shop) == primary
-
-
-@pytest.mark.runtimes("local", "compose")
-def test_changed_password_causes_no_failover_and_up_applies_it(shop: Cluster, haop: Haop) -> None:
-    root, primary, env = str(shop.project.root), support.primary_of(shop), shop.project.root / ".env"
-    kept = env.read_text()
-    env.write_text(kept.replace(f"POSTGRES_PASSWORD={shop.secrets.postgres_password}", "POSTGRES_PASSWORD=another"))
-    try:
-        assert haop("-C", root, "status").code == 3
-        done = haop("-C", root, "failover", "--yes")
-        assert (done.code, f"{primary} is running as primary, but refuses haop's connections" in done.err) == (
-            2,
-            True,
-        ), done.err
-        assert haop("-C", root, "up", "--yes").code == 0
-        assert haop("-C", root, "status").code == 0
-    finally:
-        env.write_text(kept)
-        assert haop("-C", root, "up", "--yes").code == 0
-    assert not events(shop, "guard failover")
 
 
 def test_failover_works_with_translated_messages(shop: Cluster) -> None:

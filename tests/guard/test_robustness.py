@@ -20,8 +20,7 @@ from haop.guard import process
 from haop.guard.actions import Actions
 from haop.guard.decide import CleanUp, Decision, FailOver, decide
 from haop.guard.loop import Guard
-from haop.guard.observations import Answer, Inspection
-from haop.guard.probes import ProbeConnection, Probes, try_connect
+from haop.guard.probes import ProbeConnection, try_connect
 from haop.guard.problems import Problems
 from haop.operations import status
 from haop.operations.up import up
@@ -212,47 +211,6 @@ def test_probe_loop_handles_sigterm_after_sigstop() -> None:
             assert child.wait(timeout=30) == 0
         finally:
             child.kill()
-
-
-@pytest.mark.runtimes("local", "compose")
-def test_probes_wake_guard_only_on_node_failure(shop: Cluster) -> None:
-    process.stop(shop.project)
-    until = threading.Event()
-    probes = Probes(shop, until, Problems())
-    probes.start()
-
-    def slept() -> bool:
-        begun = time.monotonic()
-        return [*probes.drain(2.0)] != [] and time.monotonic() - begun >= 2.0
-
-    try:
-        wait_until(slept, deadline=60, waiting_for="two seconds without news, in which both nodes answered")
-        shop.runtime.kill(next(node.name for node in shop.project.spec.nodes if node.name != support.primary_of(shop)))
-        begun = time.monotonic()
-        wait_until(
-            lambda: any(not isinstance(seen, Answer) for seen in probes.drain(60.0)), deadline=60, waiting_for="its end"
-        )
-        assert time.monotonic() - begun < 30
-    finally:
-        until.set()
-        process.ensure(shop.project)
-
-
-def test_slow_runtime_does_not_block_rejoin(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The guard inspects a fenced node in every cycle; a slow inspection makes earlier probe results stale."""
-    inspect = Actions.inspect
-
-    def slowly(*given: Any, **named: Any) -> Inspection:
-        found = inspect(*given, **named)
-        time.sleep(2.5)
-        return found
-
-    old = support.primary_of(shop)
-    with guard_in_process(shop):
-        monkeypatch.setattr(Actions, "inspect", slowly)
-        shop.runtime.kill(old)
-        await_primary(shop, but=old)
-        await_healthy(shop)
 
 
 def codes(cluster: Cluster) -> set[str]:

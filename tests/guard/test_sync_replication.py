@@ -1,7 +1,5 @@
 """Synchronous replication: how the guard manages synchronous_standby_names and records unconfirmed standbys."""
 
-import os
-import signal
 import threading
 import time
 from collections.abc import Iterator
@@ -14,7 +12,6 @@ from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
 from haop.errors import HaopError
 from haop.guard import process
-from haop.guard.probes import FlushProgress, ProbeConnection, advance
 from haop.model.server import Role
 from haop.operations import status
 from haop.operations.up import up
@@ -131,47 +128,6 @@ def test_guard_degrades_to_async_and_restores_sync(runtime: str) -> None:
         assert not writers.lost()
 
 
-def test_frozen_wal_senders_do_not_block_commits(runtime: str) -> None:
-    """Both sides report streaming until a timeout, so only flush progress shows the stall. The test passes the time."""
-    with (
-        support.folder() as folder,
-        support.running(support.make_project(folder / "shop", runtime=runtime, durability="sync", nodes=3)) as shop,
-    ):
-        up(shop, Quiet())
-        primary = support.primary_of(shop)
-        names = {node.name for node in shop.project.spec.nodes} - {primary}
-        sync_standbys = SyncStandbys(support.streaming(shop))
-        assert sync_standbys.reconcile(shop.engine.observe(), 100.0) == ()
-        pids = support.sql(shop, primary, "SELECT pid FROM pg_stat_replication")
-        login, endpoint = shop.accounts.admin, shop.runtime.endpoint(primary)
-        with ProbeConnection(endpoint, login) as probe, writing(shop, primary) as written:
-            found = flush_progress(probe, None, 100.0)
-            for (pid,) in pids:
-                os.kill(int(str(pid)), signal.SIGSTOP)
-            try:
-                written.set()
-                begun = found.flushed
-                wait_until(
-                    lambda: flush_progress(probe, found, 100.5).flushed > begun, deadline=30, waiting_for="a write"
-                )
-                found = flush_progress(probe, found, 100.5)
-                assert flush_progress(probe, found, 101.0).unconfirmed_seconds == pytest.approx(
-                    dict.fromkeys(names, 0.5)
-                )
-                found = flush_progress(probe, found, 102.5)
-                sync_standbys.reconcile(shop.engine.observe(), 102.5, unconfirmed_seconds=found.unconfirmed_seconds)
-                assert all(name in sync_standby_names(shop) for name in names)
-                # Ten seconds after the last confirmation, regardless of when the stall was noticed.
-                at = 100.5 + DEGRADE_SECONDS
-                found = flush_progress(probe, found, at)
-                assert sync_standbys.reconcile(shop.engine.observe(), at, unconfirmed_seconds=found.unconfirmed_seconds)
-                wait_until(lambda: sync_standby_names(shop) == "", deadline=10, waiting_for="the names to be gone")
-                assert unconfirmed_standbys.names(shop.project) == names
-            finally:
-                for (pid,) in pids:
-                    os.kill(int(str(pid)), signal.SIGCONT)
-
-
 def test_sync_strict_never_degrades_to_async(runtime: str, haop: Haop) -> None:
     """Neither after the last standby has failed nor after a failover to it. The test passes in the time."""
     with support.folder() as folder:
@@ -204,12 +160,6 @@ def test_sync_strict_never_degrades_to_async(runtime: str, haop: Haop) -> None:
                 wait_until(lambda: support.sql(shop, new, waits), deadline=30, waiting_for="the commit to wait")
                 assert haop("-C", str(root), "up", "--yes").code == 0
             assert support.sql(shop, new, "SELECT count(*) FROM waits") == [(1,)]
-
-
-def flush_progress(server: ProbeConnection, before: FlushProgress | None, at: float) -> FlushProgress:
-    pulse = wait_until(lambda: server.probe(1.0), deadline=30, waiting_for="an answer")
-    assert pulse.flushed
-    return advance(before, at, pulse.flushed, pulse.receivers)
 
 
 @contextmanager

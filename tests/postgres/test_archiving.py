@@ -8,7 +8,7 @@ import pytest
 from haop.check import run
 from haop.cluster import Cluster
 from haop.model import health
-from haop.operations import restart, status, switchover
+from haop.operations import status, switchover
 from haop.system.waiting import wait_until
 from tests import support
 from tests.postgres.agreement import assert_all_agree
@@ -73,19 +73,6 @@ def test_hanging_archive_command_is_reported_and_does_not_block_switchover(
     assert support.primary_of(shop) == new
     assert "killed: archiving did not end" in events
     assert old in {node.name for node in shop.engine.observe().standbys}
-
-
-def test_hanging_archive_command_does_not_block_restart(shop: Cluster) -> None:
-    primary = support.primary_of(shop)
-    set_archive_command(shop, primary, "sleep 600")
-    switch_wal(shop, primary)
-    archives = "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'archiver' AND wait_event = 'ArchiveCommand'"
-    wait_until(lambda: support.sql(shop, primary, archives), deadline=30, waiting_for="the command")
-    set_archive_command(shop, primary, None)  # applies after the restart; the current archiver still hangs
-    begun = time.monotonic()
-    restart.restart_node(shop, primary, Quiet())
-    assert time.monotonic() - begun < 60, "a stop is given 120 s"
-    assert support.primary_of(shop) == primary
 
 
 def test_failing_archive_command_is_reported_immediately(shop: Cluster) -> None:

@@ -94,7 +94,6 @@ def assert_openssl_verifies(cluster: Cluster) -> None:
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_up_reissues_legacy_certificates_without_downtime(shop: Cluster, folder: Path) -> None:
     tls, nodes = shop.project.state / "tls", [node.name for node in shop.project.spec.nodes]
     (trusted := folder / "ca.crt").write_bytes((tls / "ca.crt").read_bytes())

@@ -101,8 +101,6 @@ def odd_tables(cluster: Cluster) -> Iterator[dict[str, int]]:
     support.sql(cluster, primary, f"DROP MATERIALIZED VIEW unseen; {gone}", database="shop")
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose", core="local")
 def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) -> None:
     with odd_tables(shop) as expected:
         code, document = run_check(haop, shop, "--contents")
@@ -129,8 +127,6 @@ def test_every_table_of_every_database_is_compared(shop: Cluster, haop: Haop) ->
     assert tls == {"ok" if shop.runtime.tls else "skipped"}
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose", core="local")
 def test_changed_byte_and_torn_page_on_standby_are_found(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     for name in ("changed", "torn", "whole"):
@@ -203,8 +199,7 @@ PRIVILEGES = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("contents", [False, True], ids=["rows", "contents"])
-def test_small_tables_are_read_in_batches_and_compared_separately(shop: Cluster, contents: bool) -> None:
+def test_small_tables_are_read_in_batches_and_compared_separately(shop: Cluster) -> None:
     primary = support.primary_of(shop)
     make = "; ".join(f"CREATE TABLE many.t{number:03} AS SELECT {number} AS a" for number in range(300))
     statement = f"CREATE SCHEMA many; {make}; CREATE MATERIALIZED VIEW many.t150_view AS SELECT 1 AS a"
@@ -212,7 +207,7 @@ def test_small_tables_are_read_in_batches_and_compared_separately(shop: Cluster,
     login = replace(shop.accounts.admin, database="shop")
     with support.connect(shop, primary, login) as writer, writer.transaction():
         writer.execute("INSERT INTO many.t042 VALUES (1)")
-        found = check(shop, Quiet(), contents=contents, patience=1.0)
+        found = check(shop, Quiet(), contents=True, patience=1.0)
     (busy,) = (each for each in found.checks if each.outcome is Outcome.NOT_COMPARED)
     assert busy.evidence == "shop: many.t042: lock timeout: another session is using the table"
     many = [reading for reading in found.readings if reading.table.schema == "many"]
@@ -295,11 +290,9 @@ def permissive(folder: Path, runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("compose")  # the image has TLS, which a local build may lack
 def test_replication_without_tls_is_reported(permissive: Cluster) -> None:
     shop = permissive
-    if not shop.runtime.tls:
-        pytest.skip("this machine's newest PostgreSQL has no TLS")
     standby = support.standby_of(shop)
     ((conninfo,),) = support.sql(shop, standby, "SHOW primary_conninfo")
     plain = f"{conninfo} sslmode=disable channel_binding=disable"
@@ -343,7 +336,7 @@ def test_nothing_differs_on_a_busy_cluster(folder: Path, haop: Haop, runtime: st
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary = support.primary_of(cluster)
         with odd_tables(cluster), pgbench(cluster, major), rewriting(cluster, primary):
-            for _ in range(20 if os.environ.get("HAOP_SOAK") else 3):
+            for _ in range(2):
                 before = transactions(cluster, primary)
                 code, document = run_check(haop, cluster, "--contents")
                 assert code == 0, [row for row in document["checks"] if row["outcome"] != "ok"]

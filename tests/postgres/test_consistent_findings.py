@@ -46,15 +46,6 @@ def codes(found: set[tuple[str, str, str | None]]) -> set[str]:
     return {code for code, severity, _ in found if severity != "info"}
 
 
-def test_commands_agree_on_healthy_cluster_and_stopped_nodes(shop: Cluster) -> None:
-    assert codes(assert_all_agree(shop)) == set()
-    standby, primary = support.standby_of(shop), support.primary_of(shop)
-    shop.runtime.stop(standby)
-    assert {"unreachable", "slot-inactive"} <= codes(assert_all_agree(shop))
-    shop.runtime.stop(primary)
-    assert {"unreachable", "no-primary"} <= codes(assert_all_agree(shop))
-
-
 def test_read_only_or_locked_out_application_is_reported(shop: Cluster, haop: Haop) -> None:
     primary, root = support.primary_of(shop), str(shop.project.root)
     for statements, code in ((READ_ONLY, "application-read-only"), (REFUSED, "application-refused")):

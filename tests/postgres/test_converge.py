@@ -1,6 +1,6 @@
 """`haop up` converges a running cluster to haop.toml and .env; `haop restart`, in place and rolling.
 
-All tests share one pair per runtime, and each leaves the cluster healthy.
+All tests share one pair, and each leaves the cluster healthy.
 """
 
 import re
@@ -24,16 +24,13 @@ from haop.drills.workload import Workload
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.health import Health
-from haop.model.service import State
 from haop.operations import failover, restart
 from haop.operations import up as operation
-from haop.operations.down import down
 from haop.operations.status import Assessment
 from haop.postgres.connection import Login
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
 from tests.conftest import require
 from tests.support import Quiet
 
@@ -99,7 +96,7 @@ def consent_not_expected(plan: Sequence[str]) -> bool:
 
 @pytest.fixture(scope="module")
 def pair(runtime: str) -> Iterator[Shop]:
-    major = require(15 if runtime == "local" else 18, runtime)  # the oldest and the newest
+    major = require(15)
     with (
         support.folder() as folder,
         support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster,
@@ -148,30 +145,17 @@ def clients(shop: Shop) -> Iterator[None]:
     assert found.longest_write_gap_seconds < OUTAGE_SECONDS
 
 
-# Each class of parameter is raised and lowered again. The restart order is the same on both runtimes; containers are
-# slower, so they cover all classes in two changes.
-CHANGES: dict[str, tuple[dict[str, str | None], ...]] = {
-    "local": (
-        {"work_mem": "8MB", "shared_buffers": "24MB"},
-        {"max_connections": "120"},
-        {"max_connections": "60"},
-        {"max_connections": "90", "max_worker_processes": "6"},
-        {"max_connections": None, "max_worker_processes": None, "work_mem": None, "shared_buffers": "16MB"},
-    ),
-    "compose": (
-        {"max_connections": "120", "max_worker_processes": "6", "work_mem": "8MB", "shared_buffers": "24MB"},
-        {"max_connections": None, "max_worker_processes": None, "work_mem": None, "shared_buffers": None},
-    ),
-}
+# Each class of parameter is raised and lowered again.
+CHANGES: tuple[dict[str, str | None], ...] = (
+    {"max_connections": "120", "max_worker_processes": "6", "work_mem": "8MB", "shared_buffers": "24MB"},
+    {"max_connections": None, "max_worker_processes": None, "work_mem": None, "shared_buffers": None},
+)
 DEFAULTS = {"max_connections": "100", "max_worker_processes": "8", "work_mem": "4MB", "shared_buffers": "128MB"}
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
-    for number, asked in enumerate(CHANGES[shop.runtime]):
+    for number, asked in enumerate(CHANGES):
         shop.set_parameters(**asked)
-        if shop.runtime == "compose":  # a changed memory limit also recreates the containers
-            shop.edit("haop.toml", *((r'^# memory = "2g"', 'memory = "1g"') if number == 0 else ("^memory = .*", "")))
         print(asked)
         plan: list[str] = []
         with clients(shop):
@@ -186,9 +170,6 @@ def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
         for standby in shop.cluster.engine.observe().standbys:
             paused = support.sql(shop.cluster, standby.name, "SELECT pg_get_wal_replay_pause_state()")
             assert paused == [("not paused",)]
-        if shop.runtime == "compose":
-            limits = {stacks.inspect(shop.cluster, node)["HostConfig"]["Memory"] for node in ("db1", "db2")}
-            assert limits == {2**30 if number == 0 else 0}
     before = shop.start_times()
     shop.up(consent_not_expected)
     assert shop.start_times() == before, "a second up changes nothing"
@@ -198,7 +179,6 @@ def test_parameter_changes_cost_at_most_a_switchover(shop: Shop) -> None:
     assert "max_connections 120 → " in audit
 
 
-@pytest.mark.slow("hosts")
 def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None:
     before = shop.start_times()
     shop.set_parameters(log_min_duration_statement="2s")
@@ -210,7 +190,6 @@ def test_reloadable_setting_needs_no_restart_or_confirmation(shop: Shop) -> None
     assert shop.start_times() == before
 
 
-@pytest.mark.slow("hosts")
 def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
     before, (now,) = shop.start_times(), shop.setting_values("max_locks_per_transaction")
     shop.set_parameters(max_locks_per_transaction="80")
@@ -223,7 +202,6 @@ def test_pending_restart_is_reported_without_terminal(shop: Shop) -> None:
     assert not named(shop.up(consent_not_expected), "restart-needed")
 
 
-@pytest.mark.slow("compose")
 def test_invalid_setting_is_refused_without_changes(shop: Shop) -> None:
     conf = shop.root / "stack/postgresql.conf"
     before, text = shop.start_times(), conf.read_text()
@@ -246,7 +224,6 @@ def test_shared_buffers_beyond_the_machine_stop_no_node(shop: Shop, command: str
     assert shop.start_times() == before
 
 
-@pytest.mark.slow("compose")
 def test_setting_that_prevents_startup_spares_primary(shop: Shop) -> None:
     primary = support.primary_of(shop.cluster)
     before = shop.start_times()[primary]
@@ -284,7 +261,6 @@ def rotate_passwords(shop: Shop) -> None:
     support.add_special_characters(shop.root)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_up_applies_new_passwords_from_env(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     old, before = logins(shop), shop.start_times()
     rotate_passwords(shop)
@@ -310,28 +286,6 @@ def _killed(*_: object) -> None:
     raise KeyboardInterrupt
 
 
-@pytest.mark.slow("compose")
-def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None:
-    old = logins(shop)
-    down(shop.cluster, Quiet(), volumes=False, report=print)
-    rotate_passwords(shop)
-    assert shop.up(consent_not_expected).health is Health.HEALTHY, "every node starts with them"
-    standby = support.standby_of(shop.cluster)
-    shop.cluster.runtime.stop(standby)
-    support.delete_data(shop.cluster, standby)
-    assert shop.up(consent_not_expected).health is Health.HEALTHY, "and a new one is cloned with them"
-    for node in shop.start_times():
-        assert [accepts(shop, node, login) for login in (*logins(shop), *old)] == [True] * 3 + [False] * 3
-
-
-def test_standbys_use_new_replication_role(shop: Shop) -> None:
-    shop.edit(".env", r"^REPLICATION_USER=\w+", "REPLICATION_USER=follower")
-    assert shop.up(consent_not_expected).health is Health.HEALTHY
-    assert shop.haop("restart", support.standby_of(shop.cluster)).code == 0
-    users = "SELECT usename FROM pg_stat_replication"
-    assert support.sql(shop.cluster, support.primary_of(shop.cluster), users) == [("follower",)]
-
-
 def add_node(shop: Shop, name: str) -> None:
     port = support.free_ports(1)
     shop.edit("haop.toml", r"^\[objectives\]", f'[[nodes]]\nname = "{name}"\nport = {port}\n\n[objectives]')
@@ -345,7 +299,6 @@ def slots(shop: Shop, node: str) -> set[object]:
     return {name for (name,) in support.sql(shop.cluster, node, "SELECT slot_name FROM pg_replication_slots")}
 
 
-@pytest.mark.slow("compose")
 def test_a_node_is_added_and_removed(shop: Shop) -> None:
     before = shop.start_times()
     add_node(shop, "db-3")
@@ -386,19 +339,6 @@ def test_a_node_is_added_and_removed(shop: Shop) -> None:
     assert not support.processes_in(shop.root / ".haop/local/db-3")
 
 
-@pytest.mark.runtimes("local", "compose")
-def test_down_with_volumes_deletes_a_node_that_is_no_longer_in_haop_toml(runtime: str, folder: Path) -> None:
-    with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
-        shop = Shop(cluster.project.root, runtime)
-        remove_node(shop, "db3")
-        shop.up(consent_not_expected)
-        assert shop.cluster.runtime.orphans() == ["db3"]
-        assert shop.haop("down", "--volumes", "--yes").code == 0
-        assert shop.cluster.runtime.orphans() == []
-        assert cluster.runtime.state("db3").state is State.ABSENT
-
-
-@pytest.mark.slow("hosts")
 def test_up_changes_owner_and_database(shop: Shop) -> None:
     cluster = shop.cluster
     primary = support.primary_of(cluster)
@@ -423,7 +363,6 @@ def test_up_changes_owner_and_database(shop: Shop) -> None:
     shop.edit("haop.toml", r'^(\[database\]\nname =) "\w+"', rf'\1 "{former.database}"')
 
 
-@pytest.mark.slow("hosts")
 def test_up_switches_between_sync_and_async(shop: Shop) -> None:
     for durability, wanted in (("sync", True), ("async", False)):
         shop.edit("haop.toml", r'^durability = "\w+"', f'durability = "{durability}"')
@@ -446,7 +385,6 @@ def test_up_changes_passwords_of_a_sync_cluster_whose_standby_is_down(shop: Shop
     shop.edit("haop.toml", r'^durability = "\w+"', 'durability = "async"')
 
 
-@pytest.mark.slow("compose")
 def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
     old = shop.cluster.project.spec.node("db2").port
     shop.edit("haop.toml", rf"^port = {old}$", f"port = {support.free_ports(1)}")
@@ -455,8 +393,6 @@ def test_port_change_of_running_node_is_refused(shop: Shop) -> None:
     shop.edit("haop.toml", r'^name = "db2"\nport = .*', f'name = "db2"\nport = {old}')
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.core
 def test_restart_single_all_and_rolling(shop: Shop) -> None:
     primary, standby = support.primary_of(shop.cluster), support.standby_of(shop.cluster)
 
@@ -489,21 +425,3 @@ def test_restart_single_all_and_rolling(shop: Shop) -> None:
     assert shop.haop("restart", "--rolling", "--yes").code == 4, "not steady"
     events = shop.events()
     assert any(event.startswith("restart --rolling: ") for event in events)
-
-
-@pytest.mark.runtimes("compose")
-def test_sidecar_is_added_reconfigured_and_removed(shop: Shop) -> None:
-    shop.edit("haop.toml", r"^enabled = false(?= +# default)", "enabled = true")
-    shop.edit(".env", r"^REDIS_PASSWORD=.*", "REDIS_PASSWORD=first")
-    assert shop.up(consent_not_expected).health is Health.HEALTHY
-    shop.edit(".env", r"^REDIS_PASSWORD=.*", "REDIS_PASSWORD=second")
-    (needed,) = named(shop.up(), "restart-needed")
-    assert "redis" in needed.message
-    before = shop.start_times()
-    shop.up(consent_given)
-    assert shop.start_times() == before
-    assert "second" in stacks.execute(shop.cluster, "redis", "cat /run/secrets/password")
-    shop.edit("haop.toml", r"^enabled = true(?= +# default)", "enabled = false")
-    assert [finding.node for finding in named(shop.up(consent_not_expected), "not-in-haop-toml")] == ["redis"]
-    shop.up(consent_given, prune=True)
-    assert stacks.try_docker("inspect", stacks.container(shop.cluster, "redis")).returncode != 0

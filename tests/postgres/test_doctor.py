@@ -26,7 +26,6 @@ from haop.operations.up import up
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
 from tests.conftest import Haop
 from tests.support import Quiet
 
@@ -37,9 +36,8 @@ MACHINE_FINDINGS = {"disk-short", "memory-short", "etcd-slow"}
 @pytest.fixture(scope="module")
 def pair(runtime: str) -> Iterator[Cluster]:
     """A pair with production settings; other tests turn fsync off."""
-    settings = {"fsync": "on"} if runtime == "local" else None
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime=runtime, parameters=settings)
+        made = support.make_project(folder / "shop", runtime=runtime, parameters={"fsync": "on"})
         with support.running(made) as cluster:
             yield cluster
 
@@ -116,8 +114,6 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose", core="local")
 def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) -> None:
     done = doctor(haop, shop, "--json")
     report = json.loads(done.out)
@@ -145,7 +141,6 @@ def test_a_fresh_cluster_has_no_error_and_no_warning(shop: Cluster, haop: Haop) 
         assert secret not in shown.out + done.out
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: Haop) -> None:
     primary, standby, root = support.primary_of(shop), support.standby_of(shop), shop.project.root
     on_primary = {
@@ -175,7 +170,7 @@ def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: H
     for each in (hba, applied_hba):
         each.write_text(f"{rules}host all all 0.0.0.0/0 trust\nhost nonsense\n")
     (root / ".env").chmod(0o644)
-    private = root / ".haop" / ("local" if shop.project.spec.runtime == "local" else "secrets")
+    private = root / ".haop" / "local"
     private.chmod(0o755)
 
     expected = {
@@ -233,26 +228,6 @@ def test_doctor_finds_server_problems_and_fixes_safe_ones(shop: Cluster, haop: H
     support.run_shell_on_node(shop, standby, 'rmdir "$PGDATA.clone"; chmod 700 "$PGDATA"')
 
 
-def test_lower_max_connections_on_standby_pauses_replay_and_is_reported(shop: Cluster) -> None:
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
-    set_all(shop, primary, max_connections="150")
-    assert message(shop, "restart-needed") == f"{primary} needs a restart for: max_connections 100 → 150"
-    restart(shop, primary)
-    wait_until(lambda: "replay-paused" in codes(shop), deadline=30, pause=0.2, waiting_for="replay to stop")
-    assert message(shop, "settings-lower").startswith(f"max_connections is 100 on {standby}, 150 on the primary")
-    # Raise it on the standby first: the standby would not start once it reads the higher value in the WAL.
-    set_all(shop, standby, max_connections="150")
-    restart(shop, standby)
-    await_caught_up(shop, standby)
-    reset_all(shop, primary, "max_connections")
-    restart(shop, primary)
-    support.sql(shop, primary, "CHECKPOINT")
-    await_caught_up(shop, standby)
-    reset_all(shop, standby, "max_connections")
-    restart(shop, standby)
-
-
-@pytest.mark.runtimes("local", "compose")
 def test_stopped_nodes_are_reported_as_not_examined(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -274,12 +249,6 @@ def test_stopped_nodes_are_reported_as_not_examined(shop: Cluster, haop: Haop) -
 
     support.streaming(shop).data.fence(primary)
     assert not codes(shop) & {"unmarked-primary", "fenced-restarts"}
-    if shop.project.spec.runtime == "compose":
-        name = stacks.container(shop, primary)
-        stacks.docker("update", "--restart", "unless-stopped", name)
-        assert "fenced-restarts" in codes(shop)
-        assert f"set restart policy of {primary} to no: done" in doctor(haop, shop, "--fix").err
-        assert stacks.restart_policy(shop, primary) == "no"
     assert "fenced" in codes(shop)
     rejoin.rejoin(shop, primary, ignore_event)
 

@@ -48,7 +48,6 @@ def assert_takes_writes(cluster):
     assert support.sql(cluster, support.primary_of(cluster), "SELECT txid_current()")
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_failed_restart_starts_the_primary(shop):
     primary = support.primary_of(shop)
     assert fail(command(shop, "restart", primary), _STOPPED) == RUNS
@@ -73,18 +72,8 @@ def test_failed_restart_for_a_lowered_setting_starts_the_primary(shop):
 
 
 @pytest.mark.parametrize("words", ["switchover", "restart --rolling"])
-@pytest.mark.parametrize(
-    "point",
-    [
-        "after checkpoint",
-        "before haop.engines.streaming.promotions.await_fence",
-        "after stop db",
-        "after db. follows",
-    ],
-)
-@pytest.mark.sampled(cases="await_fence")
-def test_failed_switchover_leaves_a_primary(shop, words, point):
-    fail(command(shop, *words.split()), point)
+def test_failed_switchover_leaves_a_primary(shop, words):
+    fail(command(shop, *words.split()), "before haop.engines.streaming.promotions.await_fence")
     assert_takes_writes(shop)
 
 

@@ -119,7 +119,6 @@ def test_reinstated_primary_is_unfenced_and_keeps_its_settings(shop: Cluster) ->
     assert b"FENCED" not in (support.streaming(shop).data.read(old, _CONF) or b"")
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_reinstatement_fails_when_the_node_exits(shop: Cluster) -> None:
     old = support.primary_of(shop)
     members = support.streaming(shop)
@@ -134,7 +133,7 @@ def test_reinstatement_fails_when_the_node_exits(shop: Cluster) -> None:
     reinstate(members, old)
 
 
-@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
+@pytest.mark.core
 def test_failover_and_up_kill_server_on_fenced_data(shop: Cluster) -> None:
     """The primary is started by hand after it was fenced and before any standby is promoted."""
     old = support.primary_of(shop)
@@ -153,15 +152,7 @@ def test_failover_and_up_kill_server_on_fenced_data(shop: Cluster) -> None:
     assert up(shop, Quiet()).health is Health.HEALTHY
 
 
-def server_on_data(cluster: Cluster, node: str) -> object:
-    """The server that runs on the node's data directory, regardless of the fence marker."""
-    if cluster.project.spec.runtime == "local":
-        return processes.server_in(support.local(cluster)._folders.data(node))
-    return support.containers(cluster).stack.containers.servers(node)
-
-
 @pytest.mark.parametrize("word", ["rewinding", "stranded", "damaged"])
-@pytest.mark.runtimes("local", "compose")
 def test_server_on_data_that_needs_rebuild_is_killed(shop: Cluster, word: str) -> None:
     """An interrupted pg_rewind has copied the primary's unfenced postgresql.auto.conf, so PostgreSQL would start."""
     old = support.primary_of(shop)
@@ -172,7 +163,7 @@ def test_server_on_data_that_needs_rebuild_is_killed(shop: Cluster, word: str) -
         found = status.observe(shop)
         assert ("fence-broken", old) in {(each.code, each.node) for each in found.findings}
         support.streaming(shop).data.enforce(old)
-        assert not server_on_data(shop, old)
+        assert not processes.server_in(support.local(shop)._folders.data(old))
     assert b"FENCED by haop" in (support.streaming(shop).data.read(old, _CONF) or b""), "and sealed again"
     support.write_fence_marker(shop, old, "fenced")
     reinstate(support.streaming(shop), old)

@@ -67,7 +67,6 @@ def test_primary_stopped_in_crash_recovery_restarts_as_primary(shop: Cluster, pr
     support.sql(shop, node, "DROP TABLE IF EXISTS unflushed")
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_primary_stopped_in_crash_recovery_is_rewound_after_failover(shop: Cluster) -> None:
     """Without crash recovery first, pg_rewind would miss the WAL after the last checkpoint and rewind nothing."""
     old = support.primary_of(shop)

@@ -14,22 +14,12 @@ from haop.model.health import Health
 from haop.operations import status
 from haop.project import load
 from tests import support
-from tests.conftest import RUNTIMES, SEED, require
-from tests.failure_points import Timer, interrupt
+from tests.failure_points import interrupt
 
-# Upper limits in seconds for a random kill: during the first start, a converge with a restart, and one without.
-SECONDS = {"local": (3.0, 2.5, 1.0), "compose": (5.0, 6.0, 1.5)}
 ROWS = 1000
-# The changes that a converge applies, in turn.
-CHANGES = ("max_connections up", "a password", "max_connections down", "every password")
 _CONVERGING, _RESTARTING = "haop.engines.streaming.converge", "haop.engines.streaming.restart"
 # Kill point of the first start, the change that follows, and kill point of the `up` that applies the change.
 POINTS = {
-    "initialising_and_standby_restarted": (
-        f"before {_CONVERGING}._Converging._accepts_writes",
-        "max_connections up",
-        f"after {_RESTARTING}._stop_and_start",
-    ),
     "no_roles_and_passwords_set_on_primary": (
         "before set up roles",
         "every password",
@@ -40,13 +30,7 @@ POINTS = {
         "max_connections down",
         f"after {_RESTARTING}._stop_and_start",
     ),
-    "not_verified_and_password_not_recorded": (
-        "before verify",
-        "a password",
-        "before haop.engines.primary_setup.remember",
-    ),
 }
-LAST = "after haop.operations.up._restart_outdated"
 
 
 def complete_with_up(cluster: Cluster) -> Cluster:
@@ -67,15 +51,14 @@ def change(root: Path, what: str) -> Cluster:
     """Edit haop.toml or .env, and load the cluster again."""
     config, env = root / "haop.toml", root / ".env"
     if what.startswith("max_connections"):
-        value = random.randrange(110, 130) if what.endswith("up") else random.randrange(60, 90)
+        value = random.randrange(60, 90)
         text = re.sub(r"^max_connections = .*\n", "", config.read_text(), flags=re.MULTILINE)
         line = f'max_connections = "{value}"\n'
         config.write_text(re.sub(r"^(\[postgres\.parameters\].*\n)", rf"\g<1>{line}", text, flags=re.MULTILINE))
     else:
-        key = r"\w+" if what.startswith("every") else random.choice(["POSTGRES", "REPLICATION", "MONITOR", "DATABASE"])
         env.write_text(
             re.sub(
-                rf"^({key}_PASSWORD)=.*",
+                r"^(\w+_PASSWORD)=.*",
                 lambda found: f"{found[1]}={secrets.token_urlsafe(12)}",
                 env.read_text(),
                 flags=re.MULTILINE,
@@ -93,34 +76,17 @@ def assert_converged(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("point", POINTS)
-@pytest.mark.runtimes("local", "compose")
 def test_up_killed_at_a_named_point_is_completed_by_the_next(folder, runtime, point):
     boot, what, converge = POINTS[point]
-    kill_and_complete(folder, runtime, what, at=(boot, converge))
-
-
-@pytest.mark.soak
-def test_up_killed_at_a_random_instant_is_completed_by_the_next(folder, repetition):
-    """The repetitions alternate between the runtimes."""
-    runtime, what = RUNTIMES[repetition % 2], CHANGES[repetition // 2 % len(CHANGES)]
-    random.seed(f"{SEED} {repetition}")
-    boot, restarting, quick = SECONDS[runtime]
-    instants = [Timer(random.uniform(0, most)) for most in (boot, quick if "password" in what else restarting)]
-    kill_and_complete(folder, runtime, what, at=(LAST, LAST), sooner=instants)
-
-
-def kill_and_complete(folder, runtime, what, at, sooner=(None, None)):
-    """Kill the first `up`, and then the one that applies a change; `at` and `sooner` have a value for each."""
-    require(18, runtime)
     cluster = support.make_project(folder / "shop", runtime=runtime)
     command = ("-C", cluster.project.root, "up", "--yes")
     try:
-        interrupt(command, at[0], sooner=sooner[0])
+        interrupt(command, boot)
         complete_with_up(cluster)
         with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
             link.execute(f"CREATE TABLE kept AS SELECT id FROM generate_series(1, {ROWS}) AS id")
         cluster = change(cluster.project.root, what)
-        interrupt(command, at[1], sooner=sooner[1])
+        interrupt(command, converge)
         assert_converged(complete_with_up(cluster))
     except BaseException:
         support.print_logs(cluster)

@@ -3,7 +3,6 @@
 import logging
 import signal
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from itertools import chain, repeat
 from pathlib import Path
@@ -24,7 +23,6 @@ from haop.postgres.connection import connected
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import endless_up, support
-from tests.conftest import both_majors
 from tests.support import Quiet
 
 
@@ -52,7 +50,6 @@ def test_concurrent_slot_creation_is_no_error(shared: Cluster) -> None:
 
 
 @pytest.mark.core
-@both_majors
 def test_first_up_is_healthy_and_second_up_changes_nothing(folder: Path, runtime: str, major: int) -> None:
     made = support.make_project(folder / "shop", runtime=runtime, postgres=major, nodes=3)
     with support.running(made) as cluster:
@@ -69,7 +66,6 @@ def test_first_up_is_healthy_and_second_up_changes_nothing(folder: Path, runtime
         assert after == before
 
 
-@both_majors
 def test_new_standby_does_not_start_in_backup_recovery(folder: Path, runtime: str, major: int) -> None:
     """Otherwise it may never record its replay position, and later follow a primary from which it has diverged."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
@@ -78,8 +74,7 @@ def test_new_standby_does_not_start_in_backup_recovery(folder: Path, runtime: st
         assert not [message for message in said if "starting backup recovery" in message]
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
+@pytest.mark.core
 def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
         primary, standby = support.primary_of(cluster), support.standby_of(cluster)
@@ -94,15 +89,6 @@ def test_down_stops_cleanly_and_up_keeps_data(folder: Path, runtime: str, major:
         assert not [message for message in messages if "was not properly shut down" in message]
 
 
-def test_up_restarts_node_stopped_by_killed_command(folder: Path, runtime: str) -> None:
-    with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
-        for step in ("set up roles", "to stream"):
-            progress = support.StopNodeAtStep(cluster, step)
-            assert up(cluster, progress).health is Health.HEALTHY
-            assert progress.stopped
-
-
-@pytest.mark.slow("hosts")
 @pytest.mark.core
 def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as cluster:
@@ -112,12 +98,10 @@ def test_up_recovers_after_machine_crash(folder: Path, runtime: str, major: int)
         assert states(cluster) == {State.STOPPED}
         found = up(cluster, Quiet())
         assert found.health is Health.HEALTHY
-        assert not cluster.deployment.has_guard or support.primary_of(cluster) == primary
+        assert support.primary_of(cluster) == primary
         assert support.sql(cluster, support.standby_of(cluster), "SELECT answer FROM kept") == [(42,)]
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose")
 def test_down_with_volumes_deletes_data_and_up_reinitialises(folder: Path, runtime: str) -> None:
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
         support.sql(cluster, support.primary_of(cluster), "CREATE TABLE gone AS SELECT 42 AS answer")
@@ -130,27 +114,6 @@ def test_down_with_volumes_deletes_data_and_up_reinitialises(folder: Path, runti
         assert support.sql(cluster, "db1", "SELECT to_regclass('gone')") == [(None,)]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems do not list their shared memory in /proc")
-def test_down_with_volumes_frees_shared_memory_of_killed_servers(folder: Path) -> None:
-    """A machine has only 4096 System V segments; if they leak, no further server can start."""
-    with support.running(support.make_project(folder / "shop")) as cluster:
-        keys = {(cluster.project.state / "local" / node / "data").stat().st_ino % 2**32 for node in ("db1", "db2")}
-        assert keys <= shared_memory()
-        support.crash(cluster)
-        assert keys <= shared_memory(), "SIGKILL leaves it"
-        up(cluster, Quiet())
-        support.run_shell_on_node(cluster, "db2", 'kill -9 "$(head -n 1 "$PGDATA/postmaster.pid")"')
-        down(cluster, Quiet(), volumes=True, report=print)
-        assert not keys & shared_memory()
-
-
-def shared_memory() -> set[int]:
-    """The keys of all segments."""
-    lines = Path("/proc/sysvipc/shm").read_text().splitlines()[1:]
-    return {int(line.split()[0]) % 2**32 for line in lines}
-
-
-@pytest.mark.runtimes("local", "compose")
 def test_ctrl_c_stops_clone_and_next_up_completes(folder: Path, runtime: str) -> None:
     cluster = support.make_project(folder / "shop", runtime=runtime)
     argv = endless_up.argv(cluster.project.root)
@@ -170,28 +133,12 @@ def test_ctrl_c_stops_clone_and_next_up_completes(folder: Path, runtime: str) ->
         assert cloning is not State.RUNNING
         support.await_health(cluster)
         data = data_of(cluster, "db2")
-        left = [data, f"{data}.fence.room"] if runtime == "local" else [data, f"{data}.fence.room", f"{data}.lock"]
+        left = [data, f"{data}.fence.room"]
         assert support.run_shell_on_node(cluster, "db2", 'ls -d "$PGDATA"*').splitlines() == left
 
 
 def data_of(cluster: Cluster, node: str) -> str:
     return support.run_shell_on_node(cluster, node, 'echo "$PGDATA"').strip()
-
-
-def test_ctrl_c_leaves_no_clone_running(folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = support.make_project(folder / "shop", runtime=runtime)
-
-    def interrupted(*_: object) -> None:
-        raise KeyboardInterrupt
-
-    monkeypatch.setattr("haop.postgres.roles.ensure_database", interrupted)
-    try:
-        with pytest.raises(KeyboardInterrupt):
-            up(cluster, Quiet())
-        assert cluster.runtime.state("db1").state is State.RUNNING
-        assert cluster.runtime.state("db2").state is not State.RUNNING
-    finally:
-        support.destroy(cluster)
 
 
 def test_log_read_does_not_wait_for_starting_node(

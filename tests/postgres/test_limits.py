@@ -20,8 +20,6 @@ MB = 2**20
 @pytest.fixture(scope="module")
 def shop(runtime):
     """A pair whose primary has a small disk of its own."""
-    if runtime == "hosts":
-        pytest.skip("only local folders and volumes of this machine can be made small")
     if problem := disks.skip_reason():
         pytest.skip(problem)
     with support.folder() as folder:
@@ -34,7 +32,6 @@ def found(cluster, code):
     return [finding for finding in status.observe(cluster).findings if finding.code == code and finding.node == "db1"]
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_a_disk_that_fills_is_found_with_the_time_left(shop):
     assert not found(shop, "disk-short")
     trends.sample(shop)

@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 from tests import support
 
 SEARCHES = """
@@ -13,8 +11,6 @@ SELECT to_tsvector('spanish', '¿Vienes mañana?') @@ plainto_tsquery('spanish',
 """
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose", core="local")
 def test_search_finds_spanish_and_russian_words(shared):
     primary = support.primary_of(shared)
     support.sql(shared, primary, "CREATE DATABASE later")
@@ -23,7 +19,6 @@ def test_search_finds_spanish_and_russian_words(shared):
         assert support.sql(shared, primary, SEARCHES, database=database) == [(True,) * 5]
 
 
-@pytest.mark.core
 def test_doctor_names_a_database_that_knows_only_ascii(shared, haop):
     support.sql(shared, support.primary_of(shared), "CREATE DATABASE legacy TEMPLATE template0 LC_CTYPE 'C'")
     checks = json.loads(haop("-C", str(shared.project.root), "doctor", "--json").out)["checks"]

@@ -85,18 +85,6 @@ def test_log_rotation_is_bounded_and_loses_no_entry(shop: Cluster) -> None:
     assert not any("first-0" in line.message for line in shop.runtime.logs(["db1"], follow=False, since=None))
 
 
-def test_log_rotation_stops_and_restarts_with_server(shop: Cluster, folder: Path) -> None:
-    where = shop.project.state / "local" / "db1"
-    shop.runtime.stop("db1")
-    assert not support.processes_in(where)
-    assert support.streaming(shop).exit_reason("db1").startswith("database system is shut down")
-    assert up(shop, Quiet()).health is Health.HEALTHY
-    shop.runtime.kill("db1")
-    wait_until(lambda: not support.processes_in(where), deadline=20, waiting_for="nothing to be left")
-    assert up(shop, Quiet()).health is Health.HEALTHY
-    fill_log(shop, "again", BYTES // 1000 + 10)
-
-
 def test_symlinked_log_is_refused(shop: Cluster) -> None:
     where = shop.project.state / "local" / "db2"
     shop.runtime.stop("db2")

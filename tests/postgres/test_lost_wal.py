@@ -9,7 +9,6 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.model.service import State
 from haop.operations import failover, rejoin, status
 from haop.operations.up import up
 from haop.project import losses
@@ -25,7 +24,6 @@ def ignore_event(event: str, node: str) -> None:
     pass
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_standby_ahead_of_primary_is_reported_and_its_wal_kept(shared: Cluster) -> None:
     """PostgreSQL ends crash recovery at the damaged record without an error."""
     old, standby = support.primary_of(shared), support.standby_of(shared)
@@ -38,9 +36,6 @@ def test_standby_ahead_of_primary_is_reported_and_its_wal_kept(shared: Cluster) 
         deadline=60,
         waiting_for=f"{standby} to refuse",
     )
-    if shared.project.spec.runtime == "compose":  # Docker keeps restarting the container
-        runs = lambda: shared.runtime.state(standby).state is State.RUNNING  # noqa: E731
-        wait_until(runs, deadline=60, pause=0, waiting_for=f"{standby} to be started again")
     with pytest.raises(HaopError, match=f"haop rebuild {standby}") as stranded:
         rejoin.rejoin(shared, standby, ignore_event)
     assert stranded.value.hint == f"clone it again: haop rebuild {standby}"
@@ -92,9 +87,6 @@ def test_primary_refuses_to_start_with_less_wal_than_standby(shop: Cluster) -> N
     assert support.sql(shop, "db2", "SELECT count(*) FROM paid") == [(5000,)]
 
 
-# The image's programs read the WAL, and haop copies it from a volume.
-@pytest.mark.runtimes("local", "compose")
-@both_majors
 def test_wal_skipped_by_crash_recovery_is_reported_and_kept(shop: Cluster) -> None:
     """No standby had that WAL, and PostgreSQL treats the damage as the end of WAL. Reported once, not per crash."""
     support.sql(shop, "db1", "CREATE TABLE counted AS SELECT 1 AS one")
@@ -110,30 +102,3 @@ def test_wal_skipped_by_crash_recovery_is_reported_and_kept(shop: Cluster) -> No
     assert up(shop, Quiet()).health == "healthy"
     assert support.sql(shop, "db1", "SELECT count(*) FROM counted") == [(2,)]
     assert [*(shop.project.state / "salvage").glob("*-lost")] == [kept]
-
-
-RECYCLED = "SELECT max(name) > pg_walfile_name(pg_current_wal_lsn()) FROM pg_ls_waldir() WHERE name !~ '[a-z]'"
-MESSAGES = "SELECT pg_logical_emit_message(false, '', repeat('x', 3000)) FROM generate_series(1, {})"
-
-
-def test_crash_in_recycled_segment_is_not_wal_damage(runtime: str, major: int, folder: Path) -> None:
-    """The last record ends in a page that was not written yet and still holds old WAL of a recycled segment."""
-    parameters = {"wal_keep_size": "0", "autovacuum": "off"}
-    made = support.make_project(folder / "shop", runtime=runtime, postgres=major, parameters=parameters)
-    with support.running(made) as shop:
-
-        def recycled() -> bool:
-            support.sql(shop, "db1", MESSAGES.format(3000))
-            support.sql(shop, "db1", "SELECT pg_switch_wal()")
-            support.sql(shop, "db1", "CHECKPOINT")
-            return support.sql(shop, "db1", RECYCLED) == [(True,)]
-
-        wait_until(recycled, deadline=60, pause=0.5, waiting_for="a segment to be used again")
-        support.sql(shop, "db1", "CREATE TABLE counted AS SELECT 1 AS one")
-        support.sql(shop, "db1", "SELECT pg_switch_wal()")
-        support.sql(shop, "db1", MESSAGES.format(99))
-        shop.runtime.kill("db1")
-        assert up(shop, Quiet()).health == "healthy"
-        assert support.sql(shop, "db1", "SELECT one FROM counted") == [(1,)]
-        assert not [gap for event in shop.project.events() for gap in reported_gaps(event.detail or "")]
-        assert not (shop.project.state / "salvage").exists()

@@ -53,14 +53,13 @@ def copy_and_rename(cluster, name):
     sql(cluster, f"ALTER DATABASE renamed RENAME TO {name}", other)
 
 
-@pytest.mark.parametrize("name", ["postgres", "template1", "shop"])
 @pytest.mark.runtimes("local", "hosts")
+@pytest.mark.parametrize("name", ["postgres", "template1", "shop"])
 def test_database_can_be_copied_and_renamed(shop, name):
     await_health(shop)  # its check leaves an idle server connection in the pooler
     copy_and_rename(shop, name)
 
 
-@pytest.mark.runtimes("local", "hosts")
 def test_client_of_the_pooler_still_prevents_a_drop(shop):
     with connect(pooler_dsn(shop)) as client:
         client.execute("SELECT")
@@ -69,12 +68,10 @@ def test_client_of_the_pooler_still_prevents_a_drop(shop):
     assert refused.value.code == psycopg.errors.ObjectInUse.sqlstate
 
 
-@pytest.mark.runtimes("local", "hosts")
 def test_application_cannot_connect_to_it(shop):
     assert sql(shop, f"SELECT has_database_privilege('shop', '{OWN}', 'CONNECT, CREATE, TEMPORARY')") == [(False,)]
 
 
-@pytest.mark.runtimes("local", "hosts")
 def test_database_of_an_ordinary_role_is_not_taken(shop):
     sql(shop, f"ALTER DATABASE {OWN} OWNER TO shop")
     with pytest.raises(HaopError, match="its owner is not a superuser"):
@@ -83,7 +80,6 @@ def test_database_of_an_ordinary_role_is_not_taken(shop):
     up(shop, support.Quiet())
 
 
-@pytest.mark.runtimes("local", "hosts")
 def test_sessions_use_postgres_without_it_until_up_creates_it(shop):
     sql(shop, f"ALTER DATABASE {OWN} IS_TEMPLATE false", "postgres")
     sql(shop, "GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO monitor", "postgres")  # as earlier releases do
@@ -95,7 +91,6 @@ def test_sessions_use_postgres_without_it_until_up_creates_it(shop):
     await_health(shop)
 
 
-@pytest.mark.runtimes("local", "hosts")
 def test_backup_failover_and_rewind_need_neither_postgres_nor_template1(shop, haop):
     def succeed(*arguments, code=0):
         done = haop("-C", str(shop.project.root), *arguments)
@@ -111,19 +106,16 @@ def test_backup_failover_and_rewind_need_neither_postgres_nor_template1(shop, ha
         succeed(*command)
     assert support.primary_of(shop) == old
 
-    if shop.deployment.has_guard:
-        succeed("guard", "pause")
-        support.sql(shop, new, "ALTER SYSTEM SET primary_conninfo = ''", database=OWN)
-        support.sql(shop, new, "SELECT pg_reload_conf()", database=OWN)
-        wait_until(lambda: not shop.engine.observe().streams(new), deadline=30, waiting_for="the cut")
-        sql(shop, "INSERT INTO kept VALUES (2)", "shop")
-        shop.runtime.kill(old)
-        support.promote_without_salvage(shop)
-        succeed("rejoin", old, "--yes")
-        assert any("rewind: diverged" in line.message for line in shop.runtime.logs([old]))
-        succeed("guard", "resume")
-    else:
-        succeed("switchover", "--yes")
+    succeed("guard", "pause")
+    support.sql(shop, new, "ALTER SYSTEM SET primary_conninfo = ''", database=OWN)
+    support.sql(shop, new, "SELECT pg_reload_conf()", database=OWN)
+    wait_until(lambda: not shop.engine.observe().streams(new), deadline=30, waiting_for="the cut")
+    sql(shop, "INSERT INTO kept VALUES (2)", "shop")
+    shop.runtime.kill(old)
+    support.promote_without_salvage(shop)
+    succeed("rejoin", old, "--yes")
+    assert any("rewind: diverged" in line.message for line in shop.runtime.logs([old]))
+    succeed("guard", "resume")
     assert support.primary_of(shop) == new
     wait_until(lambda: shop.engine.observe().streams(old), deadline=60, waiting_for=old)
     with connect(pooler_dsn(shop)) as client:

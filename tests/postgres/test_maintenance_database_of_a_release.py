@@ -11,12 +11,10 @@ from tests.releases.versions import CURRENT, append, baseline_exit_code, project
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.runtimes("local", "hosts")
 def test_up_moves_the_sessions(runtime):
     with released("39f6837") as old, project_of(old, runtime) as project:
         append(project / "haop.toml", pooler_table(runtime))
-        if runtime != "compose":  # which has one by default
-            append(project / "haop.toml", f"[endpoint]\nport = {support.free_ports(2)}")
+        append(project / "haop.toml", f"[endpoint]\nport = {support.free_ports(2)}")
         start(old, project)
         cluster = Cluster.of(load(project))
         CURRENT.run(project, "switchover", "--yes")

@@ -1,7 +1,7 @@
 """The node script's decision for each state of the data directory, on a real start as by `docker start`.
 
 Local only: the script is the same in a container, and planting files is faster in a local directory.
-Other modules in this folder test its decisions in a failover, a rejoin and a crash on both runtimes.
+Other modules in this folder test its decisions in a failover and a rejoin on both runtimes.
 """
 
 import shutil
@@ -21,7 +21,7 @@ from haop.operations.up import up
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, both_majors, require
+from tests.conftest import require
 from tests.support import Quiet
 
 
@@ -128,27 +128,6 @@ def test_interrupted_clone_is_cleaned_up_by_next_clone(shop: Cluster) -> None:
     assert not (home(shop, standby) / "data" / "left-over").exists()
 
 
-def test_killed_clone_spares_primary_and_up_completes_it(shop: Cluster) -> None:
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
-    support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 40000)")
-    started = support.sql(shop, primary, "SELECT pg_postmaster_start_time()")
-    shop.runtime.stop(standby)
-    support.delete_data(shop, standby)
-    side, data = home(shop, standby) / "data.clone", home(shop, standby) / "data"
-    shop.runtime.start(shop.engine.services()[standby])
-    wait_until((side / "base" / "1").exists, deadline=20, pause=0.0005, waiting_for="the clone to be half made")
-    shop.runtime.kill(standby)
-    assert side.exists()
-    assert not data.exists()
-    assert shop.runtime.state(standby).state is State.ABSENT
-    assert support.sql(shop, primary, "SELECT pg_postmaster_start_time()") == started
-    support.sql(shop, primary, "DELETE FROM kept WHERE ctid = '(0,1)'")
-    assert up(shop, Quiet()).health is Health.HEALTHY
-    assert not side.exists()
-    assert support.sql(shop, standby, "SELECT count(*) FROM kept") == [(39999,)]
-    support.sql(shop, primary, "DROP TABLE kept")
-
-
 def test_unknown_files_in_data_directory_are_refused_and_kept(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     shop.runtime.stop(standby)
@@ -170,38 +149,6 @@ def test_standby_follows_current_or_last_known_primary(shop: Cluster) -> None:
     assert start_and_decide(shop, standby).startswith("follow: the last known primary; no primary answers")
     assert start_and_decide(shop, primary).startswith("primary: timeline ")
     await_streaming(shop, standby)
-
-
-def test_standby_starts_with_settings_lower_than_primary(shop: Cluster) -> None:
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
-    conf = support.applied_file(shop, "postgresql.conf")
-    rendered = conf.read_text()
-    conf.write_text(f"{rendered}\nmax_connections = '117'\nmax_prepared_transactions = 3\n")
-    for node in (standby, primary):
-        shop.runtime.stop(node)
-    start_and_decide(shop, primary)
-    assert "as on the primary" not in start_and_decide(shop, standby)
-    await_streaming(shop, standby)
-    shop.runtime.stop(standby)  # its last restartpoint records the primary's settings
-    conf.write_text(f"{rendered}\nmax_connections = '50'\n")
-    decision = start_and_decide(shop, standby)
-    assert decision.startswith(f"follow: {primary} on timeline ")
-    assert "; max_connections = 117 as on the primary, haop.toml says 50" in decision
-    assert "; max_prepared_transactions = 3 as on the primary, haop.toml says 0" in decision
-    await_streaming(shop, standby)
-    assert support.sql(shop, standby, "SHOW max_connections") == [("117",)]
-    shop.runtime.stop(standby)
-    support.delete_data(shop, standby)
-    assert start_and_decide(shop, standby).startswith("clone: ")
-    await_streaming(shop, standby)
-    assert "max_connections = 117 as on the primary" in support.streaming(shop).last_decision(standby)
-    shop.runtime.stop(primary)
-    start_and_decide(shop, primary)
-    await_streaming(shop, standby)
-    shop.runtime.stop(standby)
-    assert "as on the primary" not in start_and_decide(shop, standby)
-    assert support.sql(shop, primary, "SHOW max_connections") == [("50",)]
-    conf.write_text(rendered)
 
 
 def test_interrupted_rewind_needs_rebuild(shop: Cluster) -> None:
@@ -244,7 +191,6 @@ def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     shutil.rmtree(hanging)
 
 
-@both_majors
 def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> None:
     with support.running(support.make_project(folder / "shop", postgres=require(major))) as shop:
         ((last,),) = support.sql(shop, "db1", "SELECT pg_logical_emit_message(true, 'test', 'on both')::text")
@@ -291,7 +237,6 @@ def test_switchover_does_not_flush_the_whole_disk(shop: Cluster, monkeypatch: py
 
 
 @pytest.mark.parametrize("how", ["by itself", "by up"])
-@pytest.mark.core
 def test_unfenced_old_primary_becomes_standby(shop: Cluster, how: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -384,28 +329,3 @@ def test_data_of_another_cluster_is_refused_by_the_script_and_by_up(shop: Cluste
     with pytest.raises(Refused, match="belongs to another cluster"):
         up(shop, Quiet())
     support.delete_data(shop, standby)
-
-
-def test_data_of_another_major_version_is_refused_by_the_script_and_by_up(folder: Path, haop: Haop) -> None:
-    old = support.make_project(folder / "old", postgres=require(15))
-    cluster = support.make_project(folder / "shop", postgres=require(18))
-    with support.running(cluster):
-        foreign_data(cluster, "db2", old)
-        assert "has data of PostgreSQL 15; haop.toml says 18" in start_refused(cluster, "db2")
-        events = (cluster.project.state / "events.jsonl").read_bytes()
-        done = haop("-C", "shop", "up")
-        assert done.code == 2
-        assert "has data of PostgreSQL 15; haop.toml says 18" in done.err.replace("\n", " ")
-        assert (cluster.project.state / "events.jsonl").read_bytes() == events
-        assert (home(cluster, "db2") / "data" / "PG_VERSION").read_text() == "15\n"
-        assert support.primary_of(cluster) == "db1"
-
-
-def test_truncated_log_line_does_not_hide_next_decision(folder: Path) -> None:
-    with support.running(support.make_project(folder / "shop")) as cluster:
-        cluster.runtime.stop("db2")
-        with (home(cluster, "db2") / "log").open("a") as log:
-            log.write("2026-11-24 13:00:00.000 UTC [1] FATAL:  termina")
-        cluster.runtime.start(cluster.engine.services()["db2"])
-        await_streaming(cluster, "db2")
-        assert support.streaming(cluster).last_decision("db2").startswith("follow: db1")

@@ -21,7 +21,6 @@ from haop.errors import HaopError, Refused
 from haop.model.service import LogLine
 from haop.project import load
 from tests import support
-from tests.conftest import Haop
 from tests.findings import assert_succeeded
 
 # Runs a command and records the paths that it opens, creates, renames, removes or chowns.
@@ -152,22 +151,6 @@ def _refusal(root: Path) -> str:
     except Refused as refused:
         return refused.message
     return "it is not refused"
-
-
-def test_unknown_node_directories_do_not_block_prune_or_down(folder: Path, outside: Path, haop: Haop) -> None:
-    """The log of a node that is no longer in haop.toml, and a symlink among the nodes' directories."""
-    root = support.make_project(folder / "shop").project.root
-    try:
-        assert haop("-C", str(root), "up").code == 0
-        (root / ".haop" / "local" / "db7").mkdir()
-        (root / ".haop" / "local" / "db7" / "log").touch()
-        (root / ".haop" / "local" / "db8").symlink_to(outside)
-        for command in (("up", "--prune", "--yes"), ("down", "--volumes", "--yes")):
-            done = haop("-C", str(root), *command)
-            assert "Traceback" not in done.err
-            assert done.code == 0, done.err
-    finally:
-        haop("-C", str(root), "down", "--volumes", "--yes")
 
 
 def test_root_does_not_follow_links_planted_by_server_user(

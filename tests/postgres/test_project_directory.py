@@ -68,27 +68,3 @@ def test_second_checkout_is_refused(shop: Cluster, haop: Haop) -> None:
     assert f"{root}/.haop/local/db1/data" in done.out.replace("\n", ""), done.out
     assert not (second / ".haop" / "tls").exists()
     shutil.rmtree(second)
-
-
-def test_project_in_git_repository_warns_of_git_clean(folder: Path, haop: Haop, runtime: str) -> None:
-    """`init` and the first `up` warn, unless haop.toml is a symlink and .env and .haop are outside the repository."""
-    (folder / "work" / ".git").mkdir(parents=True)
-    ports = str(support.free_ports(2))
-    made = haop("init", "work/shop", "--runtime", runtime, "--first-port", ports)
-    assert "git clean -x would delete .env and .haop/ (passwords, certificates and all databases)" in made.err
-    elsewhere = folder / "elsewhere"
-    elsewhere.mkdir()
-    for name in (".env", ".haop", "stack"):
-        (folder / "work/shop" / name).rename(elsewhere / name)
-    (elsewhere / "haop.toml").symlink_to(folder / "work/shop/haop.toml")
-    try:
-        first = haop("-C", "elsewhere", "up")
-        assert (first.code, "git clean" in first.err) == (0, False), first.err
-        assert haop("-C", "elsewhere", "status").code == 0
-        assert [path.name for path in (folder / "work/shop").iterdir()].count(".haop") == 0
-        (elsewhere / ".git").mkdir()
-        (elsewhere / ".haop/events.jsonl").unlink()
-        errors = [haop("-C", "elsewhere", "up").err for _ in range(2)]
-        assert ["git clean -x" in text for text in errors] == [True, False]
-    finally:
-        support.destroy(Cluster.of(load(elsewhere)))

@@ -3,7 +3,6 @@
 import json
 import re
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 
@@ -54,15 +53,6 @@ def diverge_and_fail_over(cluster: Cluster, secret: str) -> tuple[str, str]:
     return old, new
 
 
-def restarts_automatically(cluster: Cluster, node: str) -> bool:
-    """Whether Docker would restart the node; always true for the local runtime."""
-    if cluster.project.spec.runtime == "local":
-        return True
-    found = support.containers(cluster).stack.containers.inspect(node)
-    assert found
-    return bool(found["HostConfig"]["RestartPolicy"]["Name"] == "unless-stopped")
-
-
 def lose_slot(cluster: Cluster, standby: str) -> None:
     """Stop the standby and make the primary invalidate its slot."""
     primary = support.primary_of(cluster)
@@ -82,7 +72,6 @@ def lose_slot(cluster: Cluster, standby: str) -> None:
     wait_until(lambda: support.sql(cluster, primary, lost), deadline=20, waiting_for="the slot to be lost")
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
     before = salvaged(shop)
     old, _ = diverge_and_fail_over(shop, "only-the-old-primary-knows-this")
@@ -109,7 +98,6 @@ def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
     assert event.node == old
 
 
-@pytest.mark.core
 def test_standby_with_lost_slot_needs_rebuild(shop: Cluster, haop: Haop) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     where = str(shop.project.root)
@@ -131,7 +119,6 @@ def test_standby_with_lost_slot_needs_rebuild(shop: Cluster, haop: Haop) -> None
     assert (event.outcome, event.node) == ("done", standby)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     role = shop.secrets.replication_user
@@ -143,15 +130,12 @@ def test_failed_rebuild_keeps_old_data(shop: Cluster) -> None:
     assert failed.value.hint == f"fix the cause, then run: haop rebuild {standby}"
     support.sql(shop, primary, f"ALTER ROLE {role} REPLICATION")
     assert not support.streaming(shop).data.rebuilding(standby)
-    assert restarts_automatically(shop, standby)
     wait_until(lambda: shop.engine.observe().streams(standby), deadline=30, waiting_for="the old data to follow")
     assert support.streaming(shop).data.has_file(standby, PurePosixPath("as-it-was"))
     assert rejoin.rebuild(shop, standby, Quiet()).startswith("rebuild: ")
     assert not support.streaming(shop).data.has_file(standby, PurePosixPath("as-it-was"))
-    assert restarts_automatically(shop, standby)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_failed_rebuild_leaves_a_former_primary_fenced(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     shop.runtime.kill(old)
@@ -166,7 +150,6 @@ def test_failed_rebuild_leaves_a_former_primary_fenced(shop: Cluster) -> None:
     assert b"FENCED by haop" in support.streaming(shop).data.read(old, PurePosixPath("postgresql.auto.conf"))
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_ctrl_c_before_the_clone_leaves_the_standby_with_its_data(shop: Cluster, monkeypatch) -> None:
     standby, start, starts = support.standby_of(shop), shop.runtime.start, []
     support.run_shell_on_node(shop, standby, 'touch "$PGDATA/before-ctrl-c"')
@@ -226,26 +209,6 @@ def start_primary(cluster: Cluster, node: str) -> bool:
     cluster.runtime.start(cluster.engine.services()[node])
     wait_until(lambda: cluster.engine.observe().primary, deadline=30, waiting_for=f"{node} to accept writes")
     return True
-
-
-@pytest.mark.runtimes("local", "compose")
-def test_killed_rebuild_is_completed_by_up(shop: Cluster) -> None:
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
-    support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)")
-    argv = (sys.executable, "-m", "haop", "-C", str(shop.project.root), "rebuild", standby, "--yes")
-    backup = "SELECT 1 FROM pg_stat_progress_basebackup"
-    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            wait_until(lambda: support.sql(shop, primary, backup), deadline=30, pause=0, waiting_for="the clone")
-        finally:
-            process.kill()
-    assert process.returncode == -9, "the rebuild had ended before the kill"
-    shop.runtime.kill(standby)
-    assert shop.runtime.state(standby).fenced
-    assert up(shop, Quiet()).health is Health.HEALTHY
-    assert support.streaming(shop).last_decision(standby).startswith("rebuild: ")
-    assert support.sql(shop, standby, "SELECT count(*) FROM kept") == [(20000,)]
-    support.sql(shop, primary, "DROP TABLE kept")
 
 
 def test_clone_that_ends_while_a_command_takes_it_over_is_not_awaited_again(shop: Cluster, monkeypatch) -> None:

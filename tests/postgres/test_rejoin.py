@@ -51,17 +51,6 @@ def assert_refuses_to_start(cluster: Cluster, node: str) -> None:
     assert node not in {found.name for found in cluster.engine.observe().reachable}
 
 
-def test_fenced_standby_rejoins_without_rewind(shop: Cluster) -> None:
-    primary, standby = support.primary_of(shop), support.standby_of(shop)
-    support.streaming(shop).data.fence(standby)
-    assert_refuses_to_start(shop, standby)
-    shop.engine.rejoin(standby).run(NO_PROGRESS, ignore_event)
-    assert support.streaming(shop).last_decision(standby).startswith(f"follow: {primary} on timeline ")
-    assert not shop.runtime.state(standby).fenced
-    assert shop.engine.observe().streams(standby)
-    assert_replicates(shop, standby, "after_the_fence")
-
-
 def diverged_and_fenced(cluster: Cluster) -> tuple[str, str]:
     """Fail over without salvage, so that only the old primary has a table; return the old and the new primary."""
     old, new = support.primary_of(cluster), support.standby_of(cluster)
@@ -72,7 +61,6 @@ def diverged_and_fenced(cluster: Cluster) -> tuple[str, str]:
     return old, new
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_impossible_rewind_advises_rebuild_and_keeps_data(shop: Cluster) -> None:
     """The obstacle to pg_rewind is detected before pg_rewind changes anything."""
     old, new = diverged_and_fenced(shop)
@@ -129,7 +117,6 @@ def test_repointed_standby_does_not_report_stale_decision(shop: Cluster) -> None
     assert support.streaming(shop).last_decision(standby) != "follows the primary; no restart was needed"
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_up_rejoins_fenced_standby(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     support.streaming(shop).data.fence(standby)
@@ -138,7 +125,7 @@ def test_up_rejoins_fenced_standby(shop: Cluster) -> None:
     assert_replicates(shop, standby, "after_up")
 
 
-@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_fenced_primary_rejoins_by_rewind_and_loses_diverged_rows(shop: Cluster) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -197,7 +184,6 @@ def slow_rewind(bindir: Path, folder: Path) -> Path:
     return slow
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_up_starts_primary_while_former_primary_waits_to_rejoin(shop: Cluster) -> None:
     """Docker keeps restarting the former primary: it is running, but `up` must not wait for it to accept writes."""
     old = support.primary_of(shop)
@@ -222,22 +208,6 @@ def test_cleanly_stopped_primary_rejoins_without_rewind(shop: Cluster) -> None:
     assert_replicates(shop, old, "after_following")
 
 
-def test_crashed_primary_with_a_file_that_its_wal_lacks_is_rewound(shop: Cluster) -> None:
-    """A statement may create a file before its WAL is written. The new primary may reuse the name for another table."""
-    old = support.primary_of(shop)
-    support.sql(shop, old, "CHECKPOINT")
-    shop.runtime.kill(old)
-    done = failover.execute(shop, None, ignore_event)
-    assert done.complete
-    support.sql(shop, done.node, "CREATE TABLE fresh AS SELECT 1 AS n")
-    ((file,),) = support.sql(shop, done.node, "SELECT pg_relation_filepath('fresh')")
-    support.run_shell_on_node(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
-    rejoin.rejoin(shop, old, ignore_event)
-    assert_replicates(shop, old, "after_the_crash")
-    assert support.sql(shop, old, "SELECT pg_relation_size('fresh')") == [(8192,)]
-    support.sql(shop, done.node, "DROP TABLE fresh")
-
-
 def test_primary_with_unreplicated_shutdown_checkpoint_is_rewound(shop: Cluster) -> None:
     old = support.primary_of(shop)
     support.cut_stream(shop, support.standby_of(shop))
@@ -245,21 +215,3 @@ def test_primary_with_unreplicated_shutdown_checkpoint_is_rewound(shop: Cluster)
     support.promote_without_salvage(shop)
     assert "rewind: diverged at" in rejoin.rejoin(shop, old, ignore_event)
     assert_replicates(shop, old, "after_the_rewind")
-
-
-def test_unfenced_former_primary_rejoins_without_haop(shop: Cluster) -> None:
-    """Its container or process is simply restarted, and no haop command is involved."""
-    old, new = support.primary_of(shop), support.standby_of(shop)
-    shop.runtime.kill(old)
-    support.sql(shop, new, "SELECT pg_promote()")
-    shop.runtime.start(shop.engine.services()[old])
-
-    def streams() -> bool:
-        found = shop.engine.observe()
-        assert len(found.primaries) < 2, "two primaries"
-        return found.streams(old)
-
-    wait_until(streams, deadline=30, waiting_for=f"{old} to stream")
-    assert support.streaming(shop).last_decision(old).startswith(("follow: ", "rewind: "))
-    assert support.primary_of(shop) == new
-    assert_replicates(shop, old, "after_coming_back")

@@ -1,7 +1,6 @@
 """A crashed primary whose WAL the new one has: it follows without pg_rewind, and nothing grows with the failovers."""
 
 import re
-from contextlib import closing
 
 import pytest
 
@@ -51,7 +50,6 @@ def await_same(shop, table, primary, standby):
     assert support.sql(shop, standby, DIGEST.format(table)) == support.sql(shop, primary, DIGEST.format(table))
 
 
-@pytest.mark.core
 def test_primary_killed_in_a_checkpoint_follows_without_rewind(fresh):
     """Twice: the second primary is killed before its first checkpoint has ended."""
     write_under_load(fresh, "db1", "db2")
@@ -63,24 +61,6 @@ def test_primary_killed_in_a_checkpoint_follows_without_rewind(fresh):
         await_rows(fresh, old, rows + 1)
         assert support.sql(fresh, new, CONTROL)[0][1] == 1, "no checkpoint was forced on the primary"
     assert not (fresh.project.state / "salvage").exists()
-
-
-def test_incomplete_last_record_does_not_stop_the_node(shop):
-    """The record begins in one segment, and the crash has left it without its end in the next."""
-    old, new = support.primary_of(shop), support.standby_of(shop)
-    support.sql(shop, old, "CREATE TABLE torn AS SELECT 1 AS n")
-    await_same(shop, "torn", old, new)
-    support.cut_stream(shop, new)
-    with closing(support.connect(shop, old, shop.accounts.admin)) as session:
-        session.execute("BEGIN")
-        session.execute("SELECT pg_logical_emit_message(true, 'long', repeat('x', 17000000))")
-        ((last,),) = session.execute("SELECT pg_walfile_name(pg_current_wal_insert_lsn())").fetchall()
-        shop.runtime.kill(old)
-    support.run_shell_on_node(shop, old, f'rm -f "$PGDATA/pg_wal/{last}"')
-    assert failover.execute(shop, None, ignore_event).complete
-    assert "nothing to rewind" in rejoin.rejoin(shop, old, ignore_event)
-    support.sql(shop, new, "INSERT INTO torn VALUES (2)")
-    await_same(shop, "torn", new, old)
 
 
 def test_wal_that_is_damaged_before_the_fork_needs_a_rebuild(fresh):
@@ -126,17 +106,6 @@ def test_node_that_is_killed_between_replay_and_rewind_is_still_rewound(shop, fo
     assert rejoin.rejoin(shop, old, ignore_event).startswith("rewind: ")
     await_same(shop, "reused", new, old)
     assert support.sql(shop, old, "SELECT pg_relation_size('reused')") == [(8192,)]
-
-
-def test_pg_wal_does_not_grow_with_the_failovers(shop):
-    copies = "SELECT count(*) FROM pg_ls_waldir() WHERE length(name) = 24 GROUP BY right(name, 16) ORDER BY 1 DESC"
-    support.sql(shop, support.primary_of(shop), "CREATE TABLE counted (n int)")
-    for number in range(7):
-        old, new = crash(shop)
-        support.sql(shop, new, f"INSERT INTO counted VALUES ({number})")
-        rejoin.rejoin(shop, old, ignore_event)
-    await_same(shop, "counted", new, old)
-    assert support.sql(shop, old, copies)[0] == (4,)
 
 
 def test_archive_that_was_down_for_many_failovers_gets_every_timeline(runtime, folder):

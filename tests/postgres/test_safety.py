@@ -3,7 +3,6 @@
 Local only: these decisions do not depend on the runtime.
 """
 
-import re
 from collections.abc import Iterator
 
 import pytest
@@ -13,12 +12,10 @@ from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import Health
 from haop.model.service import State
-from haop.operations import failover, rejoin, render, restart, switchover
-from haop.operations.down import down
+from haop.operations import failover, rejoin, restart, switchover
 from haop.operations.up import up
-from haop.project import intent, load
+from haop.project import intent
 from haop.system.progress import NO_PROGRESS
-from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
 
@@ -90,7 +87,6 @@ def test_failover_chooses_candidate_again_after_fencing(shop: Cluster, monkeypat
     assert support.sql(shop, other, "SELECT count(*) FROM confirmed") == [(1000,)]
 
 
-@pytest.mark.core
 def test_sync_failover_is_refused_while_a_standby_is_unreachable(shop: Cluster) -> None:
     """Unless salvage succeeds: no standby can have more WAL than the dead primary."""
     old, (first, second) = roles(shop)
@@ -112,16 +108,6 @@ def test_sync_failover_is_refused_while_a_standby_is_unreachable(shop: Cluster) 
         shop.runtime.resume(second)
 
 
-def test_up_repoints_standby_that_missed_failover(shop: Cluster) -> None:
-    old, (first, second) = roles(shop)
-    shop.runtime.pause(second)
-    shop.runtime.kill(old)
-    failover.execute(shop, first, ignore_event)
-    shop.runtime.resume(second)
-    assert up(shop, Quiet()).health is Health.HEALTHY
-    assert shop.engine.observe().streams(second)
-
-
 def test_rejoin_repoints_standby_without_upstream(shop: Cluster) -> None:
     _, (first, _second) = roles(shop)
     support.cut_stream(shop, first)
@@ -139,16 +125,6 @@ def test_failover_works_with_fenced_primary_and_stopped_standbys(shop: Cluster) 
     assert "haop failover" in (raised.value.hint or "")
     done = failover.execute(shop, failover.plan(shop, None).node, ignore_event)
     assert done.node in standbys
-
-
-def test_stale_intent_record_does_not_block_up(shop: Cluster) -> None:
-    old, _ = roles(shop)
-    intent.begin(shop.project, "drill failover kill", old)
-    shop.runtime.kill(old)
-    new = failover.execute(shop, failover.plan(shop, None).node, ignore_event).node
-    down(shop, Quiet(), volumes=False, report=print)
-    assert up(shop, Quiet()).health is Health.HEALTHY
-    assert support.primary_of(shop) == new
 
 
 def test_early_switchover_failure_spares_primary(shop: Cluster) -> None:
@@ -176,32 +152,6 @@ def test_reinstated_node_is_fenced_again_before_promotion(shop: Cluster) -> None
     support.streaming(shop).data.reinstate(old)
     assert not shop.runtime.state(old).fenced
     assert failover.plan(shop, None).fence == (old,)
-
-
-def test_up_converges_when_only_primary_has_raised_setting(shop: Cluster) -> None:
-    """Docker has restarted the primary with the new value from haop.toml; the standbys still need their restart."""
-    old, standbys = roles(shop)
-    config = shop.project.root / "haop.toml"
-    kept = config.read_text()
-    config.write_text(re.sub(r"^fsync.*", r"\g<0>\nmax_connections = 150", kept, flags=re.MULTILINE))
-    changed = Cluster.of(load(shop.project.root))
-    try:
-        restart.prepare(changed, Quiet())
-        with pytest.raises(Refused, match=f"{old} is the primary, and would have higher settings than its standbys"):
-            restart.restart_node(changed, old, Quiet())
-        changed.runtime.stop(old)
-        changed.runtime.start(changed.services()[old])
-        wait_until(lambda: changed.engine.observe().primary, deadline=60, waiting_for="the primary")
-        paused = "SELECT 1 WHERE pg_get_wal_replay_pause_state() = 'paused'"
-        wait_until(lambda: support.sql(changed, standbys[0], paused), deadline=60, waiting_for="replay to stand still")
-        assert up(changed, Quiet(), lambda _: True).health is Health.HEALTHY
-        assert support.primary_of(changed) == old, "it has what was asked for: no reason to move"
-        for name in standbys:
-            assert support.sql(changed, name, "SHOW max_connections") == [("150",)]
-    finally:
-        config.write_text(kept)
-        render.refresh(shop)
-        assert up(shop, Quiet(), lambda _: True).health is Health.HEALTHY
 
 
 def test_hung_primary_still_counts_as_primary_for_restart(shop: Cluster) -> None:

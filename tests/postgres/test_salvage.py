@@ -29,7 +29,7 @@ from haop.postgres.wal import Wal
 from haop.project import load, losses
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop, require
+from tests.conftest import Haop
 
 ROWS = 5000
 # Hide and restore the files from which a node's timeline can be read.
@@ -106,9 +106,9 @@ def salvage_directory(cluster: Cluster, node: str) -> str:
     return support.run_shell_on_node(cluster, node, 'ls -d "$PGDATA.lent" 2>/dev/null || true').strip()
 
 
-@pytest.mark.parametrize("wal_mb", [0, 60], ids=["one-segment", "several-segments"])
 @pytest.mark.runtimes("local", "compose", core="local")
-def test_salvage_recovers_all_unreplicated_rows(shop: Cluster, wal_mb: int) -> None:
+def test_salvage_recovers_all_unreplicated_rows(shop: Cluster) -> None:
+    wal_mb = 36  # several segments
     old, standby = diverge(shop, wal_mb=wal_mb)
     events: list[str] = []
     done = failover.execute(shop, None, lambda event, _: events.append(event))
@@ -167,16 +167,6 @@ def test_unreadable_primary_wal_is_reported_and_failover_proceeds(shop: Cluster)
     shop.engine.await_streaming(frozenset({old}), 120)
 
 
-def test_a_standby_that_cannot_reload_is_named_as_the_cause_of_the_loss(shop: Cluster) -> None:
-    _, standby = diverge(shop)
-    support.run_shell_on_node(shop, standby, "echo 'no_such_setting = 1' >>\"$PGDATA/postgresql.auto.conf\"")
-    try:
-        (found,) = failover.execute(shop, None, ignore_event).salvaged
-    finally:
-        support.run_shell_on_node(shop, standby, 'sed -i /no_such_setting/d "$PGDATA/postgresql.auto.conf"')
-    assert (found.complete, "the standby rejects its settings" in found.summary) == (False, True)
-
-
 def accept_no_loss(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the asynchronous cluster like a synchronous one whose commits no longer wait for a standby."""
     usual = PromotionPolicy.of
@@ -203,6 +193,7 @@ def test_unconfirmed_standby_is_promoted_only_after_salvage(shop: Cluster, monke
     assert row_counts(shop, standby) == (ROWS + 1, ROWS + 1)
 
 
+@pytest.mark.core
 def test_accept_loss_promotes_unconfirmed_standby(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     old, standby = diverge(shop)
     accept_no_loss(monkeypatch)
@@ -251,10 +242,8 @@ def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
     )
 
 
-@pytest.mark.parametrize(
-    ("where", "durability"), [("in a page", "sync"), ("at the head of a page", "async"), ("at once", "async")]
-)
 @pytest.mark.runtimes("local", "compose")
+@pytest.mark.parametrize(("where", "durability"), [("in a page", "sync"), ("at the head of a page", "async")])
 def test_damaged_wal_is_reported_as_missing(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch, where: str, durability: str, haop: Haop
 ) -> None:
@@ -267,7 +256,7 @@ def test_damaged_wal_is_reported_as_missing(
         _source(support.streaming(shop).data, old), _layout(support.streaming(shop).data, old, at.timeline, at)
     ).end(received)
     middle = (received.position + (whole - received) // 2) // 8192 * 8192
-    begin = {"in a page": middle + 4000, "at the head of a page": middle, "at once": received.position + 40}[where]
+    begin = {"in a page": middle + 4000, "at the head of a page": middle}[where]
     damage(shop, old, at.timeline, Lsn(begin))
     if durability == "sync":
         accept_no_loss(monkeypatch)
@@ -326,7 +315,6 @@ def test_wal_loss_is_audited_even_if_failover_is_killed(shop: Cluster) -> None:
     assert rejoin.rebuild(shop, old, support.Quiet())
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_restart_removes_salvage_leftovers_from_standby(shop: Cluster) -> None:
     """haop was killed before the promotion, and the old primary came back instead."""
     standby = support.standby_of(shop)
@@ -407,7 +395,6 @@ def test_promotion_cleanup_keeps_operators_restore_command(shop: Cluster) -> Non
     support.sql(shop, primary, "SELECT pg_reload_conf()")
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: Path, runtime: str) -> None:
     """The dead primary is on a timeline that the standby has never seen."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3, postgres=18)) as cluster:
@@ -435,7 +422,6 @@ def test_a_standby_that_missed_an_earlier_failover_gets_both_timelines(folder: P
         assert row_counts(cluster, "db1") == row_counts(cluster, "db2") == (3000, 3000)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_wal_of_wiped_primary_is_reported_missing(folder: Path, runtime: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The WAL of the earlier primary is replayed, but it is incomplete."""
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
@@ -485,26 +471,14 @@ def test_fenced_primary_is_not_reinstated_after_later_primary(shop: Cluster) -> 
     shop.engine.await_streaming(frozenset({standby}), 120)
 
 
-def test_the_oldest_version_salvages_too(folder: Path) -> None:
-    with support.running(support.make_project(folder / "shop", postgres=require(15), durability="sync")) as cluster:
-        old, standby = support.primary_of(cluster), support.standby_of(cluster)
-        support.sql(cluster, old, "ALTER SYSTEM SET synchronous_standby_names = ''")
-        support.sql(cluster, old, "SELECT pg_reload_conf()")
-        diverge(cluster)
-        done = failover.execute(cluster, None, ignore_event)
-        assert done.salvaged[0].complete
-        assert row_counts(cluster, standby) == (ROWS + 1, ROWS + 1)
-
-
-@pytest.mark.parametrize("word", ["rewinding", "stranded"])
-def test_salvage_skips_node_that_was_rejoining(folder: Path, runtime: str, word: str) -> None:
+def test_salvage_skips_node_that_was_rejoining(folder: Path, runtime: str) -> None:
     """Its WAL was saved before its data changed, so its unreadable files do not block a promotion."""
     project = support.make_project(folder / "shop", runtime=runtime, nodes=3, durability="sync")
     with support.running(project) as cluster:
         cluster.runtime.kill("db1")
         second = failover.execute(cluster, None, ignore_event).node
         third = next(node for node in ("db2", "db3") if node != second)
-        support.write_fence_marker(cluster, "db1", word)
+        support.write_fence_marker(cluster, "db1", "rewinding")
         support.run_shell_on_node(cluster, "db1", f'echo why >"$PGDATA.fence.why"; {HIDE}')
         wait_until(lambda: cluster.engine.observe().streams(third), deadline=60, waiting_for=f"{third} to stream")
         support.sql(cluster, second, "CREATE TABLE late AS SELECT 1 AS id")

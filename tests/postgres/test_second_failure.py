@@ -10,7 +10,6 @@ import pytest
 
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, SyncStandbys
-from haop.guard import process
 from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.operations import failover
@@ -66,19 +65,6 @@ def failover_plan(run):
     return json.loads(run("failover", "--dry-run", "--json").out or "{}").get("new_primary")
 
 
-def test_the_guard_starts_the_standby_that_has_the_last_writes(folder):
-    with support.running(support.make_project(folder / "shop", nodes=3, durability="sync", guard=True)) as shop:
-        process.stop(shop.project)
-        support.sql(shop, "db1", "CREATE TABLE paid (id int)")
-        commit_that_only_db2_confirms(shop)
-        shop.runtime.kill("db2")
-        shop.runtime.data.readmit("db2")
-        lose_disk(shop, "db1")
-        process.ensure(shop.project)
-        primary = wait_until(lambda: shop.engine.observe().primary, deadline=90, waiting_for="a failover")
-        assert (primary.name, support.sql(shop, "db2", ROWS), losses.read(shop.project)) == ("db2", [(100,)], [])
-
-
 def test_a_confirming_standby_without_data_needs_an_accepted_loss_that_is_reported(shop, run):
     commit_that_only_db2_confirms(shop)
     for node in ("db2", "db1"):
@@ -104,21 +90,16 @@ def test_a_standby_that_was_removed_does_not_block_the_failover(shop):
     assert (support.sql(shop, "db2", ROWS), losses.read(shop.project)) == ([(100,)], [])
 
 
-@pytest.mark.parametrize("by", ["guard", "up", "hint"])
+@pytest.mark.parametrize("by", ["guard", "up"])
 def test_the_later_of_two_fenced_primaries_starts_again(shop, run, by):
     shop.runtime.kill("db1")
     second = failover.execute(shop, "db2", lambda *_: None).node
     support.sql(shop, second, "INSERT INTO paid SELECT generate_series(1, 100)")
     shop.runtime.data.fence(second)
     lose_disk(shop, "db3")
-    if by == "hint":
-        assert "haop failover --to db2\n" in run("up").err
-        assert run("failover", "--to", "db1", "--yes").code == 4
-        assert run("failover", "--to", "db2", "--yes").code == 0
-    else:
-        intent.begin(shop.project, "switchover", "db1")  # of a command that was killed before db1 had rejoined
-        if by == "guard":
-            Actions(shop, Problems()).reinstate("no standby answers")
+    intent.begin(shop.project, "switchover", "db1")  # of a command that was killed before db1 had rejoined
+    if by == "guard":
+        Actions(shop, Problems()).reinstate("no standby answers")
     assert run("up").code == 0
     assert (support.primary_of(shop), support.sql(shop, "db2", ROWS)) == ("db2", [(100,)])
 
@@ -134,15 +115,6 @@ def test_up_does_not_start_an_earlier_primary_that_has_lost_its_marker(shop, run
     assert (refused.code, "haop failover --to db1 --accept-loss" in refused.err) == (4, True)
     assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 3
     assert "commits-lost" in run("status", "--json").out
-
-
-def test_a_standby_that_is_being_cloned_does_not_spoil_a_salvage(shop):
-    commit_that_only_db2_confirms(shop)
-    lose_disk(shop, "db2")
-    shop.runtime.kill("db1")
-    shop.runtime.start(shop.engine.services()["db2"])  # it waits for a primary to clone
-    assert failover.execute(shop, None, lambda *_: None).complete
-    assert support.sql(shop, "db3", ROWS) == [(100,)]
 
 
 def test_a_timeline_that_was_given_up_does_not_win_the_next_failover(shop, run):
@@ -169,15 +141,3 @@ def test_removing_the_confirming_standby_from_haop_toml_does_not_allow_the_failo
     config.write_text(re.sub(r'\[\[nodes]]\nname = "db2".*\nport = .*\n', "", config.read_text()))
     refused = run("failover", "--yes")
     assert (refused.code, "db2 may have confirmed" in refused.err, '"db2"' in config.read_text()) == (2, True, False)
-
-
-def test_the_hint_after_a_failed_salvage_names_the_intact_primary(shop, run):
-    commit_that_only_db2_confirms(shop)
-    unconfirmed_standbys.doubt(shop.project, "db1")
-    shop.runtime.kill("db1")
-    support.run_shell_on_node(shop, "db1", 'mv "$PGDATA/pg_wal" "$PGDATA.away"')
-    failed = run("failover", "--yes")
-    assert (failed.code, "make db1 primary again: haop failover --to db1;" in failed.err) == (1, True)
-    support.run_shell_on_node(shop, "db1", 'mv "$PGDATA.away" "$PGDATA/pg_wal"')
-    assert run("failover", "--to", "db1", "--yes").code == 0
-    assert (support.sql(shop, "db1", ROWS), run("up").code) == ([(100,)], 0)

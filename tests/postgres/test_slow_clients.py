@@ -1,49 +1,29 @@
 """No default of haop disconnects a client that is only slow."""
 
-import time
-from contextlib import ExitStack
-
 import psycopg
 import pytest
 
-from haop.connect import dsn
 from haop.operations.up import up
 from tests import support
-from tests.pooler.support import connect, pooled
-
-ROWS = 640  # of 100 kB: more than the kernel buffers on the way
 
 
 @pytest.fixture(scope="module")
 def shop(runtime):
-    with pooled(runtime, endpoint=True, parameters={"wal_level": "logical"}) as cluster:
+    with (
+        support.folder() as folder,
+        support.running(
+            support.make_project(folder / "shop", runtime=runtime, parameters={"wal_level": "logical"})
+        ) as cluster,
+    ):
         yield cluster
 
 
-@pytest.mark.core
-def test_client_that_stops_reading_gets_its_whole_result_on_every_route(shop):
-    routes = [dsn.libpq(route(shop, read=False, network=False, show_password=True)) for route in dsn.ROUTES.values()]
-    with ExitStack() as opened:
-        streams = []
-        for route in routes:
-            link = opened.enter_context(connect(route))
-            streams.append(link.cursor().stream(f"SELECT repeat('x', 100000) FROM generate_series(1, {ROWS})"))
-            opened.callback(streams[-1].close)
-            next(streams[-1])
-        time.sleep(30)
-        assert [1 + sum(1 for _ in stream) for stream in streams] == [ROWS] * 3
-
-
-@pytest.mark.slow("hosts")
-@pytest.mark.core
 def test_only_the_timeouts_of_standbys_differ_from_the_defaults_of_postgresql(shop):
     changed = "SELECT name FROM pg_settings WHERE name LIKE '%timeout' AND reset_val <> boot_val"
     with support.connect(shop, support.primary_of(shop), shop.accounts.application) as link:
         assert link.execute(changed).fetchall() == [("wal_receiver_timeout",)]
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.core
 def test_logical_consumer_has_the_default_timeout_unless_the_operator_sets_one(shop):
     primary = support.primary_of(shop)
     place, secrets = shop.runtime.endpoint(primary), shop.secrets

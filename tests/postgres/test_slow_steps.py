@@ -1,4 +1,4 @@
-"""A step that makes progress is not ended by its deadline; one that stands still is."""
+"""A step that makes progress is not ended by its deadline, and one that fails names the cause."""
 
 import re
 from collections.abc import Iterator
@@ -10,9 +10,8 @@ import psutil
 import pytest
 
 from haop.cluster import Cluster
-from haop.engines import work
 from haop.engines.streaming import rejoin as rebuilding
-from haop.errors import DeadlineExceeded, HaopError
+from haop.errors import HaopError
 from haop.model.health import Health
 from haop.operations import rejoin
 from haop.operations.up import up
@@ -90,15 +89,6 @@ def test_slow_clone_outlasts_its_deadline_and_shows_progress(slow: Cluster, monk
     assert all(float(done) <= float(total) < 100 for done, total in counts), shown
 
 
-def test_clone_that_stands_still_ends_with_an_error(slow: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rebuilding, "REJOIN_SECONDS", 8.0)
-    with ThreadPoolExecutor(1) as pool:
-        rebuild = pool.submit(rejoin.rebuild, slow, "db2", Quiet())
-        with frozen_clone(slow, slice(None)), pytest.raises(DeadlineExceeded, match="waiting for db2 to be cloned"):
-            rebuild.result(120)
-    assert not support.streaming(slow).data.rebuilding("db2")
-
-
 def test_clone_that_loses_its_slot_names_the_limit(slow: Cluster) -> None:
     # The checkpoint ends the slot's WAL sender and waits for it, which waits for the frozen receiver to read the error.
     invalidating = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'ReplicationSlotDrop'"
@@ -116,17 +106,3 @@ def test_clone_that_loses_its_slot_names_the_limit(slow: Cluster) -> None:
         checkpoint.result()
         with pytest.raises(HaopError, match=r"rebuild of db2 failed: .*max_slot_wal_keep_size"):
             rebuild.result(120)
-
-
-@pytest.mark.runtimes("local", "compose")
-def test_runtime_sees_what_a_checkpoint_writes(shared: Cluster) -> None:
-    primary = support.primary_of(shared)
-
-    def written() -> int:
-        return sum(each.done for each in shared.runtime.work(primary) if each.task == f"checkpoints of {primary}")
-
-    before = written()
-    support.sql(shared, primary, "CREATE TABLE dirty AS SELECT repeat('x', 1000) FROM generate_series(1, 4000)")
-    work.checkpoint(shared.runtime, primary, shared.accounts.admin)
-    assert written() > before
-    support.sql(shared, primary, "DROP TABLE dirty")

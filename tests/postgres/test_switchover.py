@@ -2,7 +2,7 @@
 
 import os
 import signal
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import pytest
@@ -21,16 +21,10 @@ from haop.operations.up import up
 from haop.postgres import control
 from haop.project import intent
 from haop.runtimes.local.runtime import LocalRuntime
-from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.support import Quiet
-
-
-def moments(runtime: str, *names: str) -> Sequence[str]:
-    """All steps on the fast local runtime; on containers only the step that differs there."""
-    return names if runtime == "local" else ("stopped",)
 
 
 @pytest.fixture(scope="module")
@@ -88,15 +82,13 @@ def assert_nothing_lost(measured: Measurement) -> None:
     assert measured.unexpected == ()
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose", core="local")
+@pytest.mark.core
 def test_switchover_under_load_loses_no_write(shop: Cluster) -> None:
     with load(shop) as measured:
         plan = switch(shop)
         assert support.primary_of(shop) == plan.new
-        if shop.deployment.has_guard:
-            decision = support.streaming(shop).last_decision(plan.old)
-            assert decision.startswith("follow"), "it stopped at the last byte: nothing to rewind"
+        decision = support.streaming(shop).last_decision(plan.old)
+        assert decision.startswith("follow"), "it stopped at the last byte: nothing to rewind"
     measurement = measured()
     assert_nothing_lost(measurement)
     print(f"longest write gap {measurement.longest_write_gap_seconds:.2f} s")
@@ -116,7 +108,7 @@ def assert_rolled_back(shop: Cluster, note: Callable[[str, str], None], match: s
     assert_nothing_lost(measured())
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
+@pytest.mark.core
 def test_candidate_missing_final_wal_is_not_promoted(shop: Cluster) -> None:
     """The candidate's stream is cut after it has caught up."""
     new = support.standby_of(shop)
@@ -160,8 +152,8 @@ def test_blocked_switchover_is_a_refusal_only_if_nothing_changed(shop: Cluster, 
     assert (rolling.code, f"only {support.standby_of(shop)} restarted" in rolling.err) == (1, True)
 
 
-def test_switchover_rolls_back_if_candidate_dies(shop: Cluster, runtime: str) -> None:
-    for moment in moments(runtime, "stopping", "stopped", "promoting"):
+def test_switchover_rolls_back_if_candidate_dies(shop: Cluster) -> None:
+    for moment in ("stopping", "stopped", "promoting"):
         new = support.standby_of(shop)
 
         def kill(event: str, node: str, moment: str = moment, new: str = new) -> None:
@@ -187,24 +179,14 @@ def test_candidate_that_dies_after_promotion_stays_primary(shop: Cluster) -> Non
     assert_nothing_lost(measured())
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_switchover_rolls_back_if_primary_does_not_stop(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """A backend that ignores all signals blocks the clean shutdown forever."""
     old = support.primary_of(shop)
     monkeypatch.setattr(LocalRuntime, "resume", lambda *_: None)  # it would thaw the session
     with support.connect(shop, old, shop.accounts.application) as session:
         pid = session.info.backend_pid
-        freeze(shop, old, pid)
-        assert_rolled_back(shop, lambda _event, _node: None, match="to exit|did not stop cleanly")
-
-
-def freeze(cluster: Cluster, node: str, pid: int) -> None:
-    """Send SIGSTOP to one process of a server."""
-    if cluster.project.spec.runtime == "local":
         os.kill(pid, signal.SIGSTOP)
-    else:
-        container = support.containers(cluster).stack.containers.id(node)
-        run(("docker", "exec", "--user", "postgres", container, "sh", "-c", f"kill -STOP {pid}"))
+        assert_rolled_back(shop, lambda _event, _node: None, match="to exit|did not stop cleanly")
 
 
 def test_interrupted_switchover_rolls_back_immediately(shop: Cluster) -> None:
@@ -222,10 +204,9 @@ def test_interrupted_switchover_rolls_back_immediately(shop: Cluster) -> None:
     assert_nothing_lost(measured())
 
 
-@pytest.mark.runtimes("local", "compose")
-def test_killed_switchover_is_resolved_by_up(shop: Cluster, runtime: str) -> None:
+def test_killed_switchover_is_resolved_by_up(shop: Cluster) -> None:
     """Simulates SIGKILL: no later step runs, and nothing is rolled back."""
-    for moment in moments(runtime, "stopping", "stopped", "fenced", "promoting", "promoted"):
+    for moment in ("stopping", "stopped", "fenced", "promoting", "promoted"):
         plan = switchover.plan(shop, None)
         killed_at(shop, plan, moment)
         assert intent.read(shop.project), moment
@@ -272,7 +253,6 @@ def test_impossible_switchover_is_refused(shop: Cluster) -> None:
         shop.runtime.resume(old)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_control_file_parser_matches_pg_controldata(shop: Cluster) -> None:
     name = support.standby_of(shop)
     shop.runtime.stop(name)

@@ -57,7 +57,6 @@ def create_external_tablespace(cluster: Cluster) -> Path:
     return where
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_external_tablespace_is_reported_and_blocks_rebuild(shop: Cluster) -> None:
     where = create_external_tablespace(shop)
     standby = support.standby_of(shop)
@@ -114,7 +113,6 @@ def test_container_with_external_tablespace_is_not_removed_or_recreated(shop: Cl
     assert {node.name: containers.id(node.name) for node in shop.project.spec.nodes} == before
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_setting_with_external_path_is_reported(shop: Cluster) -> None:
     standby = support.standby_of(shop)
     support.sql(shop, standby, "ALTER SYSTEM SET ident_file = '/etc/elsewhere.conf'")

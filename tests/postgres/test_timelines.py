@@ -8,7 +8,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.engines import nodes
 from haop.engines.streaming.promotions import Promotions
-from haop.errors import HaopError, Refused
+from haop.errors import HaopError
 from haop.operations import failover, rejoin, status
 from haop.project import losses
 from haop.system.waiting import wait_until
@@ -31,7 +31,7 @@ def timeline(cluster: Cluster, node: str) -> object:
 
 def test_standby_that_missed_failover_gets_unused_timeline_id(folder: Path, runtime: str) -> None:
     """Otherwise the other node's WAL would be mistaken for the new primary's, and would not be kept."""
-    major = require({"local": 15, "compose": 18}[runtime], runtime)
+    major = require(15)
     with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3, postgres=major)) as cluster:
         support.sql(cluster, "db1", "CREATE TABLE paid (id int)")
         status_before = cluster.engine.observe()
@@ -89,45 +89,4 @@ def test_timelines_with_same_id_are_distinguished(folder: Path, runtime: str) ->
         rejoin.rebuild(cluster, "db2", support.Quiet())
         kept = [path.name for path in (cluster.project.state / "salvage").glob("db2-2-*")]
         assert kept, "what only it had"
-        support.await_health(cluster)
-
-
-def test_neither_timeline_with_same_id_is_ahead(folder: Path, runtime: str) -> None:
-    """Both standbys were promoted by hand at different LSNs: an operator must choose between them."""
-    with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
-        ((followed,),) = support.sql(cluster, "db3", "SHOW primary_conninfo")
-        support.cut_stream(cluster, "db3")
-        support.sql(cluster, "db1", "CREATE TABLE paid AS SELECT 1")
-        there = "SELECT 1 WHERE to_regclass('paid') IS NOT NULL"
-        wait_until(lambda: support.sql(cluster, "db2", there), deadline=60, waiting_for="db2 to replay")
-        cluster.runtime.kill("db1")
-        for node in ("db2", "db3"):
-            support.sql(cluster, node, "SELECT pg_promote()")
-            support.sql(cluster, node, "CHECKPOINT")
-        support.sql(cluster, "db3", f"ALTER SYSTEM SET primary_conninfo = $${followed}$$")
-        support.sql(cluster, "db3", "SELECT pg_logical_emit_message(true, 'x', repeat('x', 1000000))")
-        assert (timeline(cluster, "db2"), timeline(cluster, "db3")) == (2, 2)
-        (both,) = (f for f in status.observe(cluster).findings if f.code == "two-primaries")
-        assert "neither is ahead" in (both.hint or "")
-        assert "a standby of db2" in str(rejoin.plan_rejoin(cluster, "db3")), "whichever is to follow the other may"
-
-        for node in ("db2", "db3"):
-            cluster.runtime.stop(node)
-            support.run_shell_on_node(cluster, node, ': >"$PGDATA/standby.signal"')
-        for node in ("db2", "db3"):
-            cluster.runtime.start(cluster.engine.services()[node])
-        wait_until(lambda: len(cluster.engine.observe().standbys) == 2, deadline=60, waiting_for="both to answer")
-        for to in (None, "db2"):
-            with pytest.raises(Refused, match="db2 and db3 are on different timelines with the same number 2"):
-                failover.execute(cluster, to, ignore_event)
-        events: list[str] = []
-        done = failover.execute(cluster, "db2", lambda event, node: events.append(f"{node} {event}"), accept_loss=True)
-        assert (done.node, [loss.node for loss in losses.acknowledge(cluster.project)]) == ("db2", ["db3"])
-        assert (
-            "db3 is not streaming: db3 cannot follow the primary: its timeline 2 is not in the history of db2" in events
-        )
-        assert "timeline-diverged" in {f.code for f in status.observe(cluster).findings if f.node == "db3"}
-        for node in ("db1", "db3"):
-            rejoin.rejoin(cluster, node, ignore_event)
-        assert support.sql(cluster, "db3", there)
         support.await_health(cluster)

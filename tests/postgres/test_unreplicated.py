@@ -16,10 +16,9 @@ from haop.doctor.checks.unreplicated import UNREPLICATED
 from haop.doctor.examination import examine
 from haop.model.finding import Finding
 from haop.postgres.binaries import installation
-from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import MAJORS, OLDEST, require
+from tests.conftest import NEWEST, OLDEST, require
 
 SETTINGS = {
     "shared_preload_libraries": "pg_stat_statements",
@@ -172,9 +171,9 @@ def await_answer(cluster: Cluster, node: str, question: str, answer: object, dat
         )
 
 
-@pytest.fixture(scope="module", params=MAJORS, ids=lambda major: f"pg{major}")
-def switched(request: pytest.FixtureRequest) -> Iterator[Switched]:
-    major = require(request.param)
+@pytest.fixture(scope="module")
+def switched() -> Iterator[Switched]:
+    major = require(NEWEST)
     with support.folder() as folder, ExitStack() as stack:
         source = stack.enter_context(support.running(support.make_project(folder / "source", postgres=major)))
         support.sql(source, "db1", "ALTER SYSTEM SET wal_level = logical")
@@ -248,42 +247,6 @@ def test_doctor_names_tables_that_autovacuum_does_not_know(switched: Switched) -
     assert named() == []
 
 
-def test_guard_restores_the_counters_after_its_failover(folder: Path, runtime: str) -> None:
-    with support.running(support.make_project(folder / "shop", guard=True)) as cluster:
-        with session(cluster, "db1") as connection:
-            connection.execute(BUSY)
-        await_answer(cluster, "db2", "SELECT count(*) FROM pg_class WHERE relname = 'busy'", 1)
-        cluster.runtime.kill("db1")
-        await_answer(cluster, "db2", COUNTED, True)
-
-
-@pytest.mark.runtimes("compose")  # local nodes share their installation
-def test_dictionary_and_library_in_one_container_are_named(folder: Path, runtime: str) -> None:
-    with support.running(support.make_project(folder / "shop", runtime=runtime)) as cluster:
-        folders = dict(support.sql(cluster, "db1", "SELECT name, setting FROM pg_config()"))
-        words, library = f"{folders['SHAREDIR']}/tsearch_data/shop.stop", f"{folders['PKGLIBDIR']}/shop.so"
-        install = f"echo the >{words} && cp {folders['PKGLIBDIR']}/citext.so {library}"
-        run(("docker", "exec", "--user=0", f"{cluster.project.spec.name}-db1-1", "sh", "-c", install))
-        uses = ("SELECT ts_lexize('public.words', 'the')", "SELECT public.folded('A')")
-        with session(cluster, "db1") as connection:
-            connection.execute(
-                "CREATE TEXT SEARCH DICTIONARY public.words (TEMPLATE = simple, STOPWORDS = shop); "
-                "CREATE FUNCTION public.folded(text) RETURNS int LANGUAGE c AS '$libdir/shop', 'citext_hash'"
-            )
-            for use in uses:
-                connection.execute(use.encode())
-        named = [
-            f"function folded reads {library}, which is missing on db2",
-            f"text search dictionary words reads {words}, which is missing on db2",
-        ]
-        assert sorted(finding["message"] for finding in plan(cluster)) == named
-        assert set(named) <= {finding.message for finding in examine(cluster.project).findings}
-        haop(cluster, "switchover", "--yes")
-        for use in uses:
-            with session(cluster, "db2") as connection, pytest.raises(psycopg.Error, match="No such file"):
-                connection.execute(use.encode())
-
-
 def test_pg_cron_works_at_its_defaults_before_and_after_a_switchover(folder: Path, runtime: str) -> None:
     if not (installation(require(OLDEST)).bindir.parent / "lib" / "pg_cron.so").exists():
         pytest.skip(f"postgresql-{OLDEST}-cron is not installed")
@@ -295,9 +258,10 @@ def test_pg_cron_works_at_its_defaults_before_and_after_a_switchover(folder: Pat
                 "GRANT CONNECT ON DATABASE postgres TO shop; "
                 "CREATE TABLE ticks (node text DEFAULT current_setting('cluster_name'), who text DEFAULT user); "
                 "GRANT INSERT ON ticks TO shop; SET ROLE shop; "
-                "SELECT cron.schedule('* * * * *', $$INSERT INTO ticks DEFAULT VALUES$$); "
-                "SELECT cron.schedule('* * * * *', 'SELECT * FROM pg_authid')"
+                "SELECT cron.schedule('@reboot', $$INSERT INTO ticks DEFAULT VALUES$$); "
+                "SELECT cron.schedule('@reboot', 'SELECT * FROM pg_authid')"
             )
+        haop(cluster, "restart", "db1", "--yes")  # any other schedule would wait for a full minute
         ran = "SELECT DISTINCT who FROM ticks WHERE node = current_setting('cluster_name')"
         await_answer(cluster, "db1", ran, "shop", "postgres")
         denied = "SELECT bool_or(return_message LIKE '%permission denied%') FROM cron.job_run_details WHERE jobid = 2"

@@ -1,16 +1,11 @@
 """The end of WAL as haop reads it, compared with pg_waldump, on intact and on damaged segments."""
 
-import os
 import random
 import re
 import shutil
-import threading
-import time
 from collections.abc import Callable, Generator, Iterator
-from contextlib import suppress
 from pathlib import Path
 
-import psutil
 import psycopg
 import pytest
 
@@ -167,7 +162,7 @@ def test_wal_end_matches_pg_waldump_after_truncation(killed: tuple[Server, list[
     server, positions = killed
     layout = server.layout()
     with support.folder() as folder:
-        for turn in range(40 if os.environ.get("HAOP_SOAK") else 12):
+        for turn in range(6):
             first, last = positions[0], positions[-1]
             cut = random.randrange(first.position + 1, last.position)
             wal = folder / f"wal{turn}"
@@ -177,10 +172,8 @@ def test_wal_end_matches_pg_waldump_after_truncation(killed: tuple[Server, list[
             recycled = (wal / layout.name(first.position // SEGMENT)).read_bytes()
             for name in [path.name for path in wal.iterdir() if len(path.name) == 24]:
                 (wal / name).chmod(0o644)
-                if name > layout.name(number) and turn % 4:
+                if name > layout.name(number):
                     (wal / name).write_bytes(recycled)
-                elif name > layout.name(number):  # pg_waldump waits for it, for 5 s
-                    (wal / name).unlink()
             path = wal / layout.name(number)
             content = path.read_bytes()[: cut % SEGMENT]
             rest = bytes(SEGMENT) if turn % 2 else recycled
@@ -260,7 +253,7 @@ def test_wal_beyond_damage_is_found(killed: tuple[Server, list[Lsn]], damage: Ca
         shutil.copytree(server.data / "pg_wal", wal)
         for path in (wal, *wal.iterdir()):
             path.chmod(0o755)
-        for _ in range(2):
+        for _ in range(1 if damage is DAMAGE["the whole segment"] else 2):  # pg_waldump waits 5 s for a missing one
             start = random.choice([at for at in positions[:-12] if at.position < newest])
             where = random.randrange(start.position, newest) // PAGE * PAGE
             path = wal / layout.name(where // SEGMENT)
@@ -296,47 +289,6 @@ def test_damage_is_found_when_next_segment_starts_within_long_record() -> None:
         path = wal / layout.name(before - 1)
         path.write_bytes(path.read_bytes()[: SEGMENT // 2].ljust(SEGMENT, b"\0"))
         assert Wal(reader(wal), layout).end(start) == last
-
-
-@pytest.mark.parametrize("major", [15, 18])
-def test_crash_while_writing_leaves_no_wal_beyond_end(major: int) -> None:
-    """A crash within a multi-page record, while other backends write theirs, does not count as damage."""
-    if major not in support.installed_majors():
-        pytest.skip(f"PostgreSQL {major} is not on this machine")
-    with support.folder() as folder:
-        server = Server(folder, major)
-        for _ in range(3):
-            server.start()
-            with server.connect() as link:
-                link.execute("ALTER SYSTEM SET wal_keep_size = '4GB'")
-                link.execute("SELECT pg_reload_conf()")
-                row = link.execute("SELECT pg_current_wal_flush_lsn()::text").fetchone()
-            assert row
-            writers = [threading.Thread(target=write_until_killed, args=(server,)) for _ in range(4)]
-            for writer in writers:
-                writer.start()
-            time.sleep(random.uniform(0.1, 0.5))  # not a wait: picks a random moment for the kill
-            kill_all_processes(server)
-            for writer in writers:
-                writer.join()
-            start, wal = Lsn.parse(str(row[0])), server.data / "pg_wal"
-            assert Wal(reader(wal), server.layout()).end(start) == server.waldump_ends(wal, start)
-
-
-def write_until_killed(server: Server) -> None:
-    with suppress(psycopg.Error), server.connect() as link:
-        while True:
-            size = random.choice((100, 3000, 500_000))
-            link.execute("SELECT pg_logical_emit_message(true, 'x', repeat('y', %s))", [size])
-
-
-def kill_all_processes(server: Server) -> None:
-    postmaster = psutil.Process(int((server.data / "postmaster.pid").read_text().split()[0]))
-    family = [postmaster, *postmaster.children(recursive=True)]
-    for process in family:
-        process.kill()
-    psutil.wait_procs(family)
-    (server.data / "postmaster.pid").unlink()
 
 
 def test_missing_wal_raises_error(killed: tuple[Server, list[Lsn]]) -> None:

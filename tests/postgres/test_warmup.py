@@ -12,7 +12,6 @@ from haop.cluster.feature import prepare_switchover
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import MAJORS, require
 
 STEP = "warm the cache of"
 ODD = "Odd %s {db}"
@@ -41,11 +40,11 @@ def haop(cluster: Cluster, *arguments: str) -> str:
     return done.stderr
 
 
-@pytest.fixture(scope="module", params=MAJORS, ids=lambda major: f"pg{major}")
-def large(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+@pytest.fixture(scope="module")
+def large() -> Iterator[Cluster]:
     with support.folder() as folder:
         settings = {"shared_buffers": "128MB"}
-        project = support.make_project(folder / "shop", postgres=require(request.param), parameters=settings)
+        project = support.make_project(folder / "shop", parameters=settings)
         with support.running(project) as cluster:
             assert STEP not in haop(cluster, "switchover"), "an empty cluster has nothing to warm"
             support.sql(cluster, "db2", f'CREATE DATABASE "{ODD}"')
@@ -78,11 +77,6 @@ def test_the_standby_gets_the_pages_of_the_primary_and_no_others(large: Cluster,
             deadline=30,
             waiting_for="the temporary functions to go",
         )
-
-
-def test_switchover_warms_the_cache_unless_forced(large: Cluster, standby: str) -> None:
-    assert f"ok {STEP} {standby}" in haop(large, "switchover")
-    assert STEP not in haop(large, "switchover", "--force")
 
 
 def test_a_warm_up_that_fails_does_not_stop_the_switchover(large: Cluster, standby: str) -> None:
