@@ -8,7 +8,7 @@ import json
 import pytest
 
 from tests import support
-from tests.applications.clients import MediaWiki, Miniflux, Synapse
+from tests.applications.clients import MediaWiki, Synapse
 from tests.applications.installation import compose, installed, up
 from tests.applications.writers import writing
 from tests.compose.stacks import docker, haop_subprocess, loaded
@@ -16,8 +16,8 @@ from tests.conftest import require_compose
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
 
-@pytest.mark.parametrize("application", [Miniflux, MediaWiki, Synapse], ids=lambda application: application.name)
-@pytest.mark.sampled(cases="mediawiki")
+@pytest.mark.parametrize("application", [MediaWiki, Synapse], ids=lambda application: application.name)
+@pytest.mark.soak  # each builds a large image; the journeys have Miniflux
 def test_adopted_application_keeps_writes_through_kill_hang_and_switchover(application, folder):
     require_compose()
     client, acknowledged = application(), set()

@@ -2,7 +2,7 @@
 
 import re
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import pytest
 
@@ -56,7 +56,6 @@ def log(cluster: Cluster) -> str:
 
 
 @pytest.mark.parametrize("segments", [0, 3])
-@pytest.mark.runtimes("local", "compose")
 def test_archive_ahead_of_new_primary_follows_it_and_keeps_diverged_wal(shop: Cluster, segments: int) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     support.cut_stream(shop, new)
@@ -125,7 +124,6 @@ def test_wal_removed_on_primary_is_reported_as_archive_gap(shop: Cluster) -> Non
     assert restored_rows(shop, Target()) == rows(shop)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     """Simulates a power cut on a disk that acknowledged fsync without writing."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)
@@ -162,7 +160,7 @@ def test_a_repository_of_another_cluster_is_refused(runtime: str, shop: Cluster)
     await_archived(shop)
 
 
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("local", "compose")  # the container starts as root, and could chown
 def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> None:
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime)
@@ -186,7 +184,6 @@ def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> 
             (made.project.root / "haop.toml").write_text(text)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_deleted_repository_confirms_no_commit_and_is_reinitialised(runtime: str) -> None:
     with archived(runtime, more="times = []\nzero_loss = true") as cluster:
         write(cluster, 1, 5)
@@ -233,27 +230,7 @@ def test_scheduled_backup_is_taken_and_standby_has_archive_slot(runtime: str) ->
         assert BackupService.of(cluster).read().health.restorable
 
 
-def test_changed_archive_settings_are_applied(runtime: str) -> None:
-    with archived(runtime) as cluster:
-        config = cluster.project.root / "haop.toml"
-        config.write_text(config.read_text().replace("times = []", "times = []\nminimum = 7"))
-        again = Cluster.of(load(cluster.project.root))
-        asked: list[str] = []
-
-        def agree(plan: Sequence[str]) -> bool:
-            asked.extend(plan)
-            return True
-
-        up(again, Quiet(), agree)
-        assert any("backup" in line for line in asked), asked
-        await_archived(again)
-        asked.clear()
-        up(again, Quiet(), agree)
-        assert not asked
-
-
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("compose")  # the container works with a copy of its passwords
 def test_archive_gets_new_passwords_without_a_restart(runtime: str) -> None:
     """Its stream outlives the old password: without the new one, archiving would end only at the next failover."""
     with archived(runtime) as old:

@@ -67,9 +67,7 @@ def test_full_repository_blocks_no_write_and_loses_no_backup(runtime: str) -> No
             assert restored_rows(cluster, Target()) == {*range(1, 12), 100, 101, 102}
 
 
-@pytest.mark.parametrize("state", ["full", "read-only"])
-@pytest.mark.slow("compose")
-def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
+def test_a_restore_needs_no_write_to_the_repository(runtime, haop):
     with support.folder() as folder, small_folder(folder / "backups"):
         made = support.make_project(folder / "shop", runtime=runtime)
         with support.running(with_repository(made, folder / "backups")) as cluster:
@@ -92,13 +90,11 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop, state):
             assert haop(*where, "down", "--volumes", "--yes").code == 0
             assert {path: path.read_bytes() for path in small} == small
             (home / "segment_size").write_bytes(b"")  # a full disk left the file empty in format 2
-            if state == "read-only":
-                subprocess.run(("mount", "-o", "remount,ro", home), check=True)
+            subprocess.run(("mount", "-o", "remount,ro", home), check=True)
             done = haop(*where, "up", "--from-backup", "--yes")
             assert (done.code, rows(Cluster.of(cluster.project))) == (3, {*range(1, 21)}), done
 
 
-@pytest.mark.slow("compose")
 def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, haop: Haop) -> None:
     with support.folder() as folder:
         cluster = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "backups")

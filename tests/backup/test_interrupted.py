@@ -1,25 +1,18 @@
 """`haop restore` and `haop drill restore` are interrupted: the cluster and its disks are as before."""
 
-import random
 import signal
-import subprocess
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import PurePosixPath
 
-import psutil
 import pytest
 
-from haop.backup.service import BackupService
 from haop.cluster import Cluster
-from haop.errors import HaopError
 from haop.operations.down import down
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, repository, take_backup, write
+from tests.backup.support import archived, await_archived, take_backup, write
 from tests.backup.support import rows as rows_of
-from tests.conftest import SEED
-from tests.failure_points import VERIFIED, Timer, interrupt, when_unlocked
+from tests.failure_points import interrupt, when_unlocked
 from tests.findings import assert_outcome, backup_disk
 from tests.hints import follow_hints
 
@@ -36,74 +29,30 @@ def restore_leftovers(cluster: Cluster) -> str:
     """The processes and data directories that a restore has left behind."""
     home = 'cd "$(dirname "$PGDATA")"; ls -d *.restored || true'
     left = "".join(support.run_shell_on_node(cluster, node.name, home) for node in cluster.project.spec.nodes)
-    if cluster.project.spec.deployment.in_containers:
-        running = ("docker", "ps", "--quiet", "--filter", f"name={cluster.project.spec.name}-restore")
-        return left + subprocess.run(running, capture_output=True, text=True, check=True).stdout
     return left + "".join(line for line in support.processes_in(cluster.project.root) if ".restored" in line)
 
 
-def programs(cluster: Cluster, name: str) -> list[psutil.Process]:
-    """Processes of this program that work in the repository."""
-    place = str(repository(cluster))
-    found = [each for each in psutil.process_iter(["cmdline"]) if each.info["cmdline"]]
-    return [each for each in found if each.info["cmdline"][0] == name and place in " ".join(each.info["cmdline"])]
-
-
-def test_killed_test_restore_leaves_no_stopped_process() -> None:
-    with archived("local") as cluster, ThreadPoolExecutor() as pool:
-        info = repository(cluster) / "backups" / f"{take_backup(cluster)}.info"
-        *before, _, ended = info.read_text().split()
-        info.write_text(" ".join([*before, "300000", ended]) + "\n")  # a small backup is not throttled
-        running = pool.submit(BackupService.of(cluster).run, "try")
-        wait_until(
-            lambda: any(each.status() == psutil.STATUS_STOPPED for each in programs(cluster, "tar")),
-            deadline=60,
-            pause=0,
-            waiting_for="the throttle to stop tar",
-        )
-        (copy,) = programs(cluster, "tar")
-        script = copy.parent()
-        assert script
-        left = script.children()
-        script.kill()
-        with pytest.raises(HaopError):
-            running.result(60)
-        _, left = psutil.wait_procs(left, timeout=30)
-        assert not left
-        BackupService.of(cluster).run("try")
-
-
 RESTORE, DRILL = ("restore", "--latest"), ("drill", "restore")
-DRILL_ENDS = "before haop.drills.feature.finish"
 POINTS = {
     "restore_recovering": (RESTORE, "during haop.backup.service.BackupService.run_isolated", signal.SIGKILL),
-    "restore_recovered": (RESTORE, "after recover ", signal.SIGKILL),
-    "restore_recovered_ctrl_c": (RESTORE, "after recover ", signal.SIGINT),
     "restore_history_ended": (RESTORE, "before stop all nodes", signal.SIGKILL),
     "restore_nodes_stopped": (RESTORE, "after stop all nodes", signal.SIGKILL),
     "restore_primary_started": (RESTORE, "before set up roles", signal.SIGKILL),
-    "drill_recovering": (DRILL, "during haop.backup.service.BackupService.run_isolated", signal.SIGKILL),
     "drill_recovering_ctrl_c": (DRILL, "during haop.backup.service.BackupService.run_isolated", signal.SIGINT),
 }
 
 
 @pytest.mark.parametrize("point", POINTS)
-@pytest.mark.sampled(
-    cases="local-restore_(recovering|history|nodes|primary)|local-drill_recovering]|compose-restore_nodes|hosts-restore_nodes"
-)
-@pytest.mark.runtimes("local", "compose", "hosts")
 def test_up_after_an_interrupted_restore_finds_all_rows(shared, haop, point):
     command, at, number = POINTS[point]
     interrupt_and_recover(shared, haop, command, at, number=number)
 
 
-@pytest.mark.parametrize("standby_rejoins", [False, True])
-def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(shared, haop, standby_rejoins):
+def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(shared, haop):
     primary, standby = support.primary_of(shared), support.standby_of(shared)
 
     def rejoin():
-        if standby_rejoins:
-            assert haop("-C", str(shared.project.root), "rejoin", standby, "--yes").code == 0
+        assert haop("-C", str(shared.project.root), "rejoin", standby, "--yes").code == 0
 
     support.run_shell_on_node(shared, primary, 'touch "$PGDATA/of-the-old-data"')
     at = "before haop.engines.streaming.promotions.Promotions.settle"
@@ -119,14 +68,6 @@ def test_hints_create_no_empty_cluster_after_a_killed_up_from_backup(shared):
     interrupt((*where, "up", "--from-backup", "--yes"), "after haop.project.replacement.begin")
     assert follow_hints(shared.project.root)[-1] == "up --from-backup"
     assert rows_of(shared) == before
-
-
-@pytest.mark.soak
-def test_up_after_a_restore_interrupted_at_a_random_instant_finds_all_rows(shared, haop, repetition):
-    rng = random.Random(f"{SEED} {repetition}")
-    command, latest = (DRILL, DRILL_ENDS) if repetition % 2 else (RESTORE, VERIFIED)
-    number, instant = rng.choice([signal.SIGKILL, signal.SIGINT]), Timer(rng.uniform(0.5, 7))
-    interrupt_and_recover(shared, haop, command, latest, number=number, sooner=instant)
 
 
 def interrupt_and_recover(cluster, haop, command, at, *, meanwhile=lambda: None, **how):

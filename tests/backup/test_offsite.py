@@ -111,7 +111,7 @@ def store_path(cluster: Cluster) -> str:
     return offsite.store
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
+@pytest.mark.runtimes("compose")  # rclone has its own container
 def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, haop: Haop) -> None:
     where = ("-C", str(shop.project.root))
     start_offsite(haop, shop)
@@ -143,7 +143,7 @@ def lose_all_disks(haop, cluster):
     repository(cluster).mkdir()
 
 
-@pytest.mark.slow("hosts")
+@pytest.mark.core
 def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop):
     where = ("-C", str(shop.project.root))
     start_offsite(haop, shop)
@@ -172,7 +172,6 @@ def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop)
     assert sync_offsite(again).offsite_synced_at
 
 
-@pytest.mark.slow
 def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     where = ("-C", str(shop.project.root))
     start_offsite(haop, shop)
@@ -223,9 +222,22 @@ def test_second_offsite_writer_starts_a_new_line(shop, store, haop):
     assert [len(line["backups"]) for line in lines] == [1, 1]
 
 
+def assert_truncated_upload_is_repeated(cluster, store):
+    before = store.contents(store_path(cluster))
+    whole = max(before, key=lambda name: len(before[name]))
+    (info,) = {name for name in before if name.rpartition("/")[0] == whole.rsplit("/", 2)[0]}
+    store.bucket.Object(whole).put(Body=before[whole][:10000])
+    store.bucket.Object(info).delete()
+    sync_offsite(cluster)
+    after = store.contents(store_path(cluster))
+    assert info in after
+    assert len(after[whole]) > 0.9 * len(before[whole])
+
+
 def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
     start_offsite(haop, shop)
     sync_offsite(shop)
+    assert_truncated_upload_is_repeated(shop, store)
     assert haop("-C", str(shop.project.root), "down").code == 0
     before, place = store.contents(store_path(shop)), shop.project.root.with_name(f"rehearsal-{os.getpid()}")
     done = haop("-C", str(shop.project.root), "copy", str(place), "--offsite", f"--first-port={support.free_ports(2)}")
@@ -235,20 +247,6 @@ def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
         files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
         assert [path for path in files if KEY.encode() in path.read_bytes()] == []
         assert not (copy.project.state / "fetched").exists()
-
-
-def test_emptied_offsite_store_is_refilled(shop, store, haop):
-    start_offsite(haop, shop)
-    sync_offsite(shop)
-    store.bucket.object_versions.delete()
-    switch_wal(shop)
-
-    def backups():
-        lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
-        return [(line["line"], len(line["backups"])) for line in lines]
-
-    wait_until(lambda: backups() == [("original", 1)], deadline=120, pause=5, waiting_for="the next copy")
-    assert sync_offsite(shop).offsite_synced_at, "also after a restart"
 
 
 def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: Store, haop: Haop) -> None:
@@ -269,8 +267,13 @@ def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: St
     found = sync_offsite(Cluster.of(load(shop.project.root)))
     assert (found.offsite_error, found.offsite_synced_at is not None) == (None, True)
 
+    shop.runtime.stop("offsite")
+    before = store.contents(store_path(shop))
+    Path(repository(shop), "system_identifier").write_text("7\n")
+    assert "the backups of another cluster" in (sync_offsite(shop, fails=True).offsite_error or "")
+    assert store.contents(store_path(shop)) == before
 
-@pytest.mark.slow("compose")
+
 def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Haop) -> None:
     config, home = shop.project.root / "haop.toml", repository(shop)
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
@@ -286,47 +289,19 @@ def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Ha
     sync_offsite(cluster)
     removed = before - store.contents(store_path(cluster)).keys()
     assert len(removed) >= 2  # the backup and its .info; perhaps WAL
+
+    store.denies_delete = True
+    before = store.contents(store_path(cluster)).keys()
+    take_backup(cluster, full=True)
+    prune = partial(backup.prune, [BackupService.of(cluster)], lambda _: None)
+    wait_until(prune, deadline=30, pause=0.5, waiting_for="the second backup to be older than a second")
+    sync_offsite(cluster)
+    assert store.contents(store_path(cluster)).keys() > before, "the copy needs no permission to delete"
+    store.denies_delete = False
+    sync_offsite(cluster)
     before = store.contents(store_path(cluster)).keys()
     for part in ("backups", "wal"):
         for path in (home / part).iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     sync_offsite(cluster)
     assert store.contents(store_path(cluster)).keys() >= before
-
-
-def test_offsite_copy_works_without_delete_permission(shop: Cluster, store: Store, haop: Haop) -> None:
-    config = shop.project.root / "haop.toml"
-    config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
-    cluster = Cluster.of(load(shop.project.root))
-    start_offsite(haop, cluster)
-    sync_offsite(cluster)
-    before = store.contents(store_path(cluster)).keys()
-    take_backup(cluster, full=True)
-    prune = partial(backup.prune, [BackupService.of(cluster)], lambda _: None)
-    assert wait_until(prune, deadline=30, pause=0.5, waiting_for="the first backup to be older than a second")
-    store.denies_delete = True
-    sync_offsite(cluster)
-    assert store.contents(store_path(cluster)).keys() > before
-
-
-def test_truncated_offsite_upload_is_repeated(shop: Cluster, store: Store, haop: Haop) -> None:
-    start_offsite(haop, shop)
-    sync_offsite(shop)
-    before = store.contents(store_path(shop))
-    whole = max(before, key=lambda name: len(before[name]))
-    (info,) = {name for name in before if name.rpartition("/")[0] == whole.rsplit("/", 2)[0]}
-    store.bucket.Object(whole).put(Body=before[whole][:10000])
-    store.bucket.Object(info).delete()
-    sync_offsite(shop)
-    after = store.contents(store_path(shop))
-    assert info in after
-    assert len(after[whole]) > 0.9 * len(before[whole])
-
-
-def test_bucket_of_another_cluster_is_not_modified(shop: Cluster, store: Store, haop: Haop) -> None:
-    start_offsite(haop, shop)
-    sync_offsite(shop)
-    before = store.contents(store_path(shop))
-    Path(repository(shop), "system_identifier").write_text("7\n")
-    assert "the backups of another cluster" in (sync_offsite(shop, fails=True).offsite_error or "")
-    assert store.contents(store_path(shop)) == before

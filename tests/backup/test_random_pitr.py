@@ -31,7 +31,7 @@ from tests.backup.support import (
     time_between_commits,
     with_repository,
 )
-from tests.conftest import SOAK, require
+from tests.conftest import require
 from tests.disks import fill_folder, skip_reason, small_folder
 from tests.support import Quiet
 
@@ -43,8 +43,6 @@ STATE = """
     SELECT 'row ' || id FROM public.ledger
     UNION ALL SELECT 'table ' || tablename FROM pg_tables WHERE schemaname = 'public'
     UNION ALL SELECT 'database ' || datname FROM pg_database WHERE datconnlimit <> -2"""
-# Seed and number of events. Together, the two default seeds cover a restore, a failover and a corrupt file.
-SEEDS = [(seed, 9) for seed in range(40)] if SOAK else [(339, 4), pytest.param(1619, 4, marks=pytest.mark.core)]
 
 
 @dataclass(frozen=True)
@@ -198,16 +196,17 @@ class History:
             file.unlink()
 
 
-@pytest.mark.parametrize(("seed", "length"), SEEDS)
-def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):
+@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.soak
+def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, folder, haop):
     rng = random.Random(seed)
-    events = rng.choices(EVENTS, k=length)
+    events = rng.choices(EVENTS, k=9)
     with ExitStack() as stack:
         if "full_disk" in events:
             if problem := skip_reason():
                 pytest.skip(problem)
             stack.enter_context(small_folder(folder / "backups"))
-        made = support.make_project(folder / "shop", postgres=require(15 if SOAK and seed % 2 else 18))
+        made = support.make_project(folder / "shop", postgres=require(15 if seed % 2 else 18))
         cluster = with_repository(made, folder / "backups", 'times = []\nkeep = "1s"\naccept_same_disk = true')
         history = History(stack.enter_context(support.running(cluster)), haop, rng)
         history.write()

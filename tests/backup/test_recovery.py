@@ -2,21 +2,18 @@
 
 from datetime import UTC, datetime
 
-import pytest
-
 from haop.backup import commands as backup
 from haop.backup.choice import Target
-from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
-from haop.errors import Refused
 from haop.model.lsn import Lsn
 from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, current_lsn, restored_rows, switch_wal, take_backup, write
-from tests.conftest import both_majors
+from tests.conftest import require
 from tests.support import Quiet
+from tests.tiers.versions import OLDEST
 
 
 def current_targets(cluster: Cluster, name: str) -> tuple[Target, ...]:
@@ -35,16 +32,15 @@ def fail_over(cluster: Cluster) -> None:
     up(cluster, Quiet())
 
 
-@pytest.mark.core
-@both_majors
-def test_pitr_stops_exactly_at_each_kind_of_target(runtime: str, major: int) -> None:
-    with archived(runtime, postgres=major) as cluster:
+def test_pitr_stops_exactly_at_each_kind_of_target(runtime: str) -> None:
+    """On the oldest version, whose WAL and backups have another format; the other modules restore the newest."""
+    with archived(runtime, postgres=require(OLDEST)) as cluster:
         wanted: list[tuple[Target, int]] = []
         write(cluster, 1, 10)
         take_backup(cluster)
         for turn in range(1, 4):
             write(cluster, 20 * turn, 20 * turn + 9)
-            wanted += [(target, turn) for target in current_targets(cluster, f"turn-{turn}")]
+            wanted.append((current_targets(cluster, f"turn-{turn}")[turn - 1], turn))
             write(cluster, 20 * turn + 10, 20 * turn + 19)
             if turn == 2:
                 take_backup(cluster)
@@ -72,22 +68,3 @@ def test_pitr_target_just_before_timeline_switch_is_reached(runtime):
         fail_over(cluster)
         write(cluster, 12, 12)
         assert restored_rows(cluster, Target(lsn=lsn)) == {*range(1, 12)}
-
-
-def test_unreachable_target_is_refused_with_the_possible_range(runtime: str) -> None:
-    with archived(runtime) as cluster:
-        with pytest.raises(Refused, match="no backup can be restored"):
-            Recovery.of_running(cluster, Target(), Quiet())
-        take_backup(cluster)
-        for target in (
-            Target(time=datetime(2020, 1, 1, tzinfo=UTC)),
-            Target(time=datetime(2100, 1, 1, tzinfo=UTC)),
-            Target(lsn=Lsn.parse("0/1000")),
-            Target(lsn=Lsn.parse("FF/0")),
-        ):
-            with pytest.raises(Refused, match="cannot restore") as refused:
-                Recovery.of_running(cluster, target, Quiet())
-            assert refused.value.hint
-            assert refused.value.hint.startswith("possible: 20")
-        with pytest.raises(Refused, match="there is no restore point 'unknown'"):
-            Recovery.of_running(cluster, Target(name="unknown"), Quiet())

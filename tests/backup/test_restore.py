@@ -39,6 +39,9 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
         (("restore", "--latest", "--to-lsn", "0/1"), 2, "restore to which moment?"),
         (("restore", "--to-time", "some day"), 2, "--to-time: expected a moment"),
         (("restore", "--to-time", "2001-01-01"), 2, "possible: 20"),
+        (("restore", "--to-lsn", "0/1000"), 2, "possible: 20"),
+        (("restore", "--to-lsn", "FF/0"), 2, "possible: 20"),
+        (("restore", "--to-name", "unknown"), 2, "there is no restore point 'unknown'"),
         (("restore", "--latest"), 2, "not a terminal"),
         (("restore", "--to-time", ""), 2, "restore to which moment?"),
         (("restore-point", "a b"), 2, "letters, digits"),
@@ -50,7 +53,7 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
 
 
-@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
+@pytest.mark.runtimes("compose", ci="compose")  # test_targets.py restores processes
 def test_cluster_is_restored_and_archiving_continues(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "good").code == 0
@@ -126,7 +129,7 @@ def test_restore_to_later_target_after_an_earlier_one(shared: Cluster, haop: Hao
     take_backup(shared)
 
 
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("compose")  # the node's container reads the repository
 def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     up(shared, Quiet())
     take_backup(shared)
@@ -144,7 +147,6 @@ def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     )
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
@@ -167,8 +169,8 @@ def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> Non
 
 
 @pytest.mark.quick
-def test_backup_without_repository_explains_the_setup(runtime: str, haop: Haop) -> None:
-    assert haop("init", "plain", "--runtime", runtime).code == 0
+def test_backup_without_repository_explains_the_setup(haop: Haop) -> None:
+    assert haop("init", "plain", "--runtime", "local").code == 0
     done = haop("-C", "plain", "backup")
     assert done.code == 2
     assert "this cluster has no backups" in done.err

@@ -78,7 +78,6 @@ def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
     assert re.findall(r"(?m)^delete .*--min-age (\S+)", done.stdout) == ages
 
 
-@pytest.mark.core
 def test_nothing_is_pruned_while_keep_is_ambiguous(runtime, haop):
     with archived(runtime, more='times = []\nkeep = "0min"\nminimum = 1') as clear:
         root, home = str(clear.project.root), repository(clear)

@@ -78,7 +78,6 @@ def test_restore_rehearsal_does_not_take_over_the_repository(shop, haop):
     assert rows(Cluster.of(shop.project)) == {*range(1, 21)}
 
 
-@pytest.mark.runtimes("local", "compose", ci="compose")
 def test_copy_has_data_at_target_but_no_secrets_or_subscriptions(shop, haop):
     subscribe = "CREATE SUBSCRIPTION feed CONNECTION 'host=127.0.0.1 port=1' PUBLICATION p WITH (connect = false)"
     support.sql(shop, support.primary_of(shop), subscribe, database="shop")

@@ -14,7 +14,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, rows, take_backup, write
-from tests.backup.test_offsite import docker_bridge, lose_all_disks, sync_offsite
+from tests.backup.test_offsite import lose_all_disks, sync_offsite
 from tests.conftest import REQUIRED
 
 
@@ -24,11 +24,11 @@ def new_key(path):
 
 
 @pytest.fixture
-def server(runtime, folder):
+def server(folder):
     """Start sshd and yield its address. The key pairs `host` and `user` are in the folder."""
     if not (sshd := shutil.which("sshd")) or not shutil.which("rclone"):
         (pytest.fail if "hosts" in REQUIRED else pytest.skip)("needs sshd and rclone")
-    host, port = docker_bridge() if runtime == "compose" else "127.0.0.1", support.free_ports(1)
+    host, port = "127.0.0.1", support.free_ports(1)
     new_key(folder / "host")
     new_key(folder / "user")
     options = {
@@ -57,7 +57,6 @@ def server(runtime, folder):
             process.terminate()
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
     with archived(runtime) as made:
         write(made, 1, 10)

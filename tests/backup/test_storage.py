@@ -32,7 +32,6 @@ def shared(runtime):
         yield cluster
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_backups_and_wal_segments_are_compressed_with_zstd(shared):
     fill = "CREATE TABLE bulk AS SELECT n, md5(n::text) FROM generate_series(1, 300000) AS n"
     support.sql(shared, support.primary_of(shared), fill, database="shop")
@@ -53,11 +52,10 @@ def test_backups_and_wal_segments_are_compressed_with_zstd(shared):
     assert restored_rows(shared, Target()) == rows(shared)
 
 
-@pytest.mark.parametrize("mark", ["drilled", "keep"])
-def test_a_kept_backup_keeps_only_its_own_wal(shared, haop, mark):
+def test_a_kept_backup_keeps_only_its_own_wal(shared, haop):
     service, first = BackupService.of(shared), max(rows(shared))
     kept, expected = take_backup(shared, full=True), rows(shared)
-    service.run(mark, kept)
+    service.run("keep", kept)
     later = []
     for row in range(first + 1, first + 4):
         write(shared, row, row)
@@ -73,7 +71,7 @@ def test_a_kept_backup_keeps_only_its_own_wal(shared, haop, mark):
 
     where = ("-C", str(shared.project.root))
     listed = {each["id"]: each for each in json.loads(haop(*where, "backup", "list", "--json").out)["backups"]}
-    assert (listed[kept]["kept"], listed[kept]["drilled"]) == (mark == "keep", mark == "drilled")
+    assert (listed[kept]["kept"], listed[kept]["drilled"]) == (True, False)
     assert listed[kept]["later_wal"] is False
     assert f"without the WAL after it: --to-name {kept}" in haop(*where, "backup", "list").out
     assert haop(*where, "backup", "verify").code == 0

@@ -124,7 +124,7 @@ def printed_sql(out: str) -> str:
     return f"{move} {drop}"
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
+@pytest.mark.core
 def test_dropped_table_is_restored_into_a_new_schema(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "before").code == 0
@@ -182,7 +182,6 @@ def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, hao
     assert (done.code, "is unlogged" in done.err, "Traceback" in done.err) == (1, True, False), done.err
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_application_code_never_runs_as_superuser(shared: Cluster, haop: Haop) -> None:
     """Not even during planning, when PostgreSQL evaluates immutable functions."""
     login = shared.accounts.application

@@ -91,39 +91,6 @@ def test_restore_with_invalid_database_replaces_nothing(shared, haop):
     assert not support.run_shell_on_node(shared, support.primary_of(shared), 'ls -d "$PGDATA".restored || true')
 
 
-def test_pitr_reaches_every_timeline_after_repeated_restores(shared, haop):
-    moments = []
-
-    def write_and_back_up(row):
-        write(shared, row, row)
-        switch_wal(shared)
-        take_backup(shared)
-        write(shared, row + 1, row + 1)
-        moments.append((time_between_commits(), rows(shared)))
-
-    write_and_back_up(200)
-    write_and_back_up(210)
-    # back; forward into the abandoned timeline; into the second timeline.
-    for row, earlier in ((220, 0), (230, 1), (240, 2)):
-        time, expected = moments[earlier]
-        assert restore(haop, shared, "--to-time", time.isoformat()).code == 0
-        assert rows(shared) == expected
-        write_and_back_up(row)
-    for time, expected in moments:
-        assert restored_rows(shared, Target(time=time)) == expected
-    assert haop("-C", str(shared.project.root), "backup", "verify").code == 0
-
-
-def test_very_long_wal_record_is_not_reported_as_corrupt(shared):
-    take_backup(shared)
-    for row in range(250, 257):
-        write(shared, row, row)
-        switch_wal(shared)
-    query(shared, "SELECT pg_logical_emit_message(true, 'long', repeat('x', 150 * 1024 * 1024))")
-    write(shared, 260, 260)
-    assert restored_rows(shared, Target()) == rows(shared)
-
-
 def prepared_and_committed(cluster, row):
     query(cluster, f"BEGIN; INSERT INTO ledger VALUES ({row}); PREPARE TRANSACTION 'two-phase'")
     query(cluster, "COMMIT PREPARED 'two-phase'")

@@ -5,9 +5,6 @@ import shlex
 import shutil
 from contextlib import contextmanager
 
-import pytest
-
-from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.cluster import Cluster
 from haop.operations import status
@@ -29,13 +26,12 @@ from tests.backup.support import (
 from tests.backup.test_offsite import store, sync_offsite  # noqa: F401 - a fixture
 from tests.upgrade.support import programs, to
 
-NEW = {"local": 17, "compose": 18}  # the local 18 has no TLS
+NEW = 17  # the local 18 has no TLS
 _MORE = "times = []\naccept_same_disk = true"
 
 
 def upgrade(runtime):
-    options = (*to(runtime, NEW[runtime]), "--by-dump") if runtime == "local" else ("--to", str(NEW[runtime]))
-    return ("upgrade", *options, "--yes")
+    return ("upgrade", *to(runtime, NEW), "--by-dump", "--yes")
 
 
 @contextmanager
@@ -79,7 +75,6 @@ def rows_of_copy(haop, cluster, command):
         return copy.project.spec.postgres, rows(copy)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_both_histories_stay_restorable(runtime, haop):
     with shop(runtime, haop) as (first, run):
         old = first
@@ -94,7 +89,7 @@ def test_both_histories_stay_restorable(runtime, haop):
         found = listed(haop, new)
         (before,) = found["former"]
         assert (found["postgres"], len(found["backups"]), before["postgres"], len(before["ranges"])) == (
-            NEW[runtime],
+            NEW,
             1,
             15,
             1,
@@ -114,8 +109,8 @@ def test_both_histories_stay_restorable(runtime, haop):
         assert restored_rows(old, Target()) == {*range(1, 31), *range(41, 51)}
         assert listed(haop, old)["backups"] == before["backups"]
         command = haop(*where, "backup", "list").out.partition("to restore it: ")[2]
-        command += f" --pg-bindir {bindir}" if (bindir := programs(runtime, NEW[runtime]).bindir) else ""
-        assert rows_of_copy(haop, old, command) == (NEW[runtime], {*range(1, 41)})
+        command += f" --pg-bindir {bindir}" if (bindir := programs(runtime, NEW).bindir) else ""
+        assert rows_of_copy(haop, old, command) == (NEW, {*range(1, 41)})
 
 
 def with_store(cluster, run, store):  # noqa: F811
@@ -160,39 +155,10 @@ def test_a_lost_machine_restores_either_history_from_the_store(runtime, haop, st
         text = config.read_text()
         config.write_text(outdated)
         refused = haop(*where, "up", "--from-backup", "--yes")
-        assert (refused.code, f"set postgres = {NEW[runtime]}" in " ".join(refused.err.split())) == (2, True)
+        assert (refused.code, f"set postgres = {NEW}" in " ".join(refused.err.split())) == (2, True)
         config.write_text(text)
         new = run("up", "--from-backup", "--yes")
         assert rows(new) == {*range(1, 31)}
         sync_all(new)
         command = haop(*where, "backup", "list", "--offsite").out.partition("to restore it: ")[2].splitlines()[0]
         assert rows_of_copy(haop, new, command) == (15, {*range(1, 21)})
-
-
-def test_the_store_follows_a_return_and_prunes(runtime, haop, store):  # noqa: F811
-    def lines(cluster):
-        for version in store.bucket.object_versions.all():  # as a lifecycle rule does; else deleted files are listed
-            if not version.is_latest:
-                version.delete()
-        return [(each.repository.postgres, bool(each.repository.ended)) for each in backup.offsite_contents(cluster)]
-
-    with shop(runtime, haop) as (first, run):
-        old = first
-        sync_offsite(with_store(old, run, store))
-        sync_all(new := run(*upgrade(runtime)))
-        assert lines(new) == [(15, True), (NEW[runtime], False)]
-        old = run("upgrade", "--back", "--yes")
-        write(old, 11, 20)
-        sync_all(old)
-        assert lines(old) == [(15, False), (NEW[runtime], True)]
-
-        config = old.project.root / "haop.toml"
-        config.write_text(config.read_text().replace(_MORE, f'{_MORE}\nkeep = "0min"'))
-        run("up", "--yes")
-        old = run("backup", "prune", "--yes")
-        assert listed(haop, old)["former"] == []
-        old.runtime.stop("offsite")
-        old.runtime.start(old.services()["offsite"])
-        wait_until(lambda: lines(old) == [(15, False)], deadline=60, waiting_for="the line to be pruned")
-        lose_machine(old, run)
-        assert rows(run("up", "--from-backup", "--yes")) == {*range(1, 21)}

@@ -38,7 +38,6 @@ def synchronous_standby_names(cluster: Cluster) -> str:
     return str(support.sql(cluster, support.primary_of(cluster), "SHOW synchronous_standby_names")[0][0])
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_failover_salvages_wal_that_only_the_archive_has(shared: Cluster) -> None:
     """The standby has stopped receiving WAL, and the primary's disk is lost."""
     up(shared, Quiet())
@@ -102,7 +101,6 @@ def test_a_commit_waits_for_the_archive(shared: Cluster) -> None:
     assert "zero-loss-off" not in {finding.code for finding in status.observe(shared).findings}
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_failover_is_refused_without_primary_disk_and_archive(shared: Cluster) -> None:
     """The primary acknowledged commits after the archive had stopped."""
     up(shared, Quiet())
@@ -152,7 +150,6 @@ def test_failover_is_refused_if_archived_wal_is_missing(shared: Cluster) -> None
     up(shared, Quiet())
 
 
-@pytest.mark.core
 def test_loss_of_all_nodes_loses_no_acknowledged_write(runtime: str, haop: Haop) -> None:
     with archived(runtime, more=ZERO_LOSS) as cluster:
         take_backup(cluster)

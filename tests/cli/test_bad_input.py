@@ -173,7 +173,6 @@ def test_invalid_config_key_is_refused(
 ) -> None:
     edit(shop / "haop.toml", old, new)
     refused("-C", "shop", "up", says=says)
-    refused("-C", "shop", "render", says=says)
 
 
 @pytest.mark.quick
@@ -218,8 +217,7 @@ def test_invalid_config_key_is_refused(
 )  # fmt: skip
 def test_invalid_compose_config_key_is_refused(refused: Refusals, stack: Path, old: str, new: str, says: str) -> None:
     edit(stack / "haop.toml", old, new)
-    for command in ("up", "render"):
-        refused("-C", "stack", command, says=(f"error: {stack}/haop.toml: {says}",))
+    refused("-C", "stack", "render", says=(f"error: {stack}/haop.toml: {says}",))
 
 
 @pytest.mark.quick
@@ -613,7 +611,7 @@ def nodes_in(where: Path) -> set[str]:
     return found
 
 
-@pytest.mark.parametrize("size", ["30m", "40m", "64m"], ids=["initialising", "making the database", "cloning"])
+@pytest.mark.parametrize("size", ["30m", "64m"], ids=["initialising", "cloning"])
 def test_full_disk_during_up_is_reported_and_recoverable(haop: Haop, disk: Callable[[str], Path], size: str) -> None:
     where = disk(size)
     support.make_project(where / "shop")

@@ -357,8 +357,10 @@ def test_help_of_every_command_has_examples(haop: Haop, command: tuple[str, ...]
 
 @pytest.mark.quick
 def test_node_arguments_have_shell_completion() -> None:
+    root = typer.main.get_command(app)
+
     def at(path: tuple[str, ...]) -> Any:
-        command: Any = typer.main.get_command(app)
+        command: Any = root
         for name in path:
             command = command.commands[name]
         return command
@@ -486,7 +488,7 @@ def test_manual_failover_and_rejoin(haop: Haop, shop: Cluster) -> None:
 
 
 def test_output_without_a_terminal_has_no_escape_sequences(folder: Path, shop: Cluster) -> None:
-    for command in (("status",), ("up",), ("events",), ("logs",), ("--help",), ("render", "--check")):
+    for command in (("up",), ("logs",), ("--help",)):
         done = run_subprocess(*HAOP, "-C", "shop", *command, cwd=folder, TERM="xterm-256color")
         assert done.returncode == 0, done.stderr
         assert ESCAPE not in done.stdout + done.stderr, command

@@ -63,7 +63,6 @@ def psql(folder: Path, *arguments: str, stdin: str = "") -> support.CommandResul
 # --- psql
 
 
-@pytest.mark.core
 def test_psql_connects_as_the_chosen_role_to_the_chosen_node(folder: Path, shop: Cluster) -> None:
     ask = "SELECT current_user, current_database(), pg_is_in_recovery(), inet_server_port()"
     for where, answer in (
@@ -138,7 +137,6 @@ def assert_connects(cluster: Cluster, *, read: bool, conninfo: str = "", **param
 
 
 @pytest.mark.parametrize("read", [False, True], ids=["write", "read"])
-@pytest.mark.core
 def test_libpq_django_and_sqlalchemy_dsns_connect(haop: Haop, shop: Cluster, read: bool) -> None:
     options = ("--read",) if read else ()
     assert_connects(shop, read=read, conninfo=dsn(haop, *options))
@@ -303,7 +301,6 @@ def psql_superuser(shop: Cluster) -> Iterator[None]:
     config.write_text(before)
 
 
-@pytest.mark.core
 def test_permission_denied_suggests_psql_superuser(folder: Path, shop: Cluster) -> None:
     setting = "psql_superuser = true under [compatibility]"
     for arguments, script, code in ((("-c", "CREATE ROLE clerk"), "", 1), ((), "TABLE pg_authid;\nSELECT 1;\n", 0)):
@@ -328,7 +325,6 @@ def test_results_and_errors_keep_their_order_in_one_pipe(folder: Path, shop: Clu
 
 
 @pytest.mark.usefixtures("psql_superuser")
-@pytest.mark.core
 def test_psql_superuser_uses_superuser_and_public_schema(folder: Path, shop: Cluster) -> None:
     """Regardless of the search_path that the owner has set for the database."""
     support.sql(shop, "db1", "ALTER DATABASE shop SET search_path = elsewhere, pg_catalog")
@@ -341,7 +337,6 @@ def test_psql_superuser_uses_superuser_and_public_schema(folder: Path, shop: Clu
 
 
 @pytest.mark.usefixtures("psql_superuser")
-@pytest.mark.core
 def test_psql_superuser_refuses_overloads_by_the_owner(folder: Path, shop: Cluster) -> None:
     with support.connect(shop, "db1", shop.accounts.application) as owner:
         owner.execute("CREATE EXTENSION citext")  # its overloads belong to the superuser

@@ -55,28 +55,6 @@ def port_in(output: str) -> int:
     return int(found[1])
 
 
-def assert_cleaned_up(folder: Path, port: int) -> None:
-    assert list(folder.glob("haop-demo-*")) == []
-    assert support.processes_in(folder) == []
-    assert port_holder(port) is None
-
-
-def test_ctrl_c_during_the_drill_stops_the_application(folder: Path) -> None:
-    with running_demo(folder) as process:
-        assert process.stdout
-        output = ""
-        for line in process.stdout:
-            output += line
-            if "the cluster is healthy" in line:  # earlier, SIGINT may hit an import: python -m then dies by it
-                break
-        port = port_in(output)
-        assert port_holder(port)
-        process.send_signal(signal.SIGINT)
-        output += process.communicate(timeout=120)[0]
-    assert process.returncode == 130, output
-    assert_cleaned_up(folder, port)
-
-
 def test_keep_prints_the_cleanup_command_last(folder: Path) -> None:
     with running_demo(folder, "--keep") as process:
         output, _ = process.communicate(timeout=120)

@@ -251,7 +251,7 @@ def test_architecture_page_names_every_package() -> None:
 
 def test_every_command_in_a_hint_or_a_message_exists_with_its_options() -> None:
     files = [*(ROOT / "haop").rglob("*.py"), *(ROOT / "templates").rglob("*.*")]
-    texts = {(path.relative_to(ROOT), text) for path in files for text in messages(path)}
+    texts = {(path.relative_to(ROOT), text) for path in files if "haop " in path.read_text() for text in messages(path)}
     found = {(path, call) for path, text in texts for call in CALL.findall(text)}
     assert len(found) > 100, "it does find them"
     wrong = [f"{path}: haop {call}: {why}" for path, call in sorted(found) if (why := error_in_hint(call.split()))]
@@ -340,8 +340,10 @@ def test_every_finding_is_explained_and_nothing_else() -> None:
 
 def codes(path: Path) -> set[str]:
     """The finding codes that a module of haop can produce."""
-    found = set()
-    for call in (node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Call)):
+    found, source = set(), path.read_text()
+    if not any(word in source for word in (*(f"{keyword}=" for keyword in CODE_KEYWORDS), *CODE_MAKERS)):
+        return found  # parsing takes most of the time
+    for call in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)):
         words = [keyword.value for keyword in call.keywords if keyword.arg in CODE_KEYWORDS]
         maker = call.func.id if isinstance(call.func, ast.Name) else getattr(call.func, "attr", "")
         if maker in CODE_MAKERS:

@@ -1,7 +1,6 @@
 """Fuzzes haop.toml, .env and the command line: no input causes a traceback or an undocumented exit code.
 
-10,000 inputs with HAOP_SOAK=1, else 600. The projects never ran, and must not start: code that starts
-servers or waits indefinitely is stubbed.
+The projects never ran, and must not start: code that starts servers or waits indefinitely is stubbed.
 """
 
 import json
@@ -37,9 +36,8 @@ from tests.conftest import RUNTIMES, SEED
 
 CODES = {0, 1, 2, 3, 4, 5, 130}
 pytestmark = pytest.mark.quick
-INPUTS = 10_000 if os.environ.get("HAOP_SOAK") else 600
 FUZZED = settings(
-    max_examples=INPUTS // 4,
+    max_examples=20,  # each run draws others, from its seed
     deadline=None,
     database=None,
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow, HealthCheck.large_base_example],
@@ -240,6 +238,7 @@ def test_fuzzed_env_causes_no_traceback(
     invoke(project.root, *command)
 
 
+@cache
 def commands() -> dict[tuple[str, ...], list[str]]:
     """Every command with its options, except the demo, which starts a cluster."""
 

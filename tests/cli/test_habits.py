@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,7 @@ from haop.operations.status import Assessment
 from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_widths import status
-from tests.conftest import Haop, require_compose
+from tests.conftest import Haop
 
 HAOP = (sys.executable, "-m", "haop")
 REQUIRED = {"rejoin": ("db1",), "rebuild": ("db1",), "drill run": ("kill",)}
@@ -158,6 +159,12 @@ def shop(runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.fixture
+def in_shop(shop: Cluster, haop: Haop) -> Haop:
+    """Runs a command on the cluster, within this process."""
+    return partial(haop, "-C", str(shop.project.root))
+
+
 def run(shop: Cluster, *arguments: str, stdin: str = "", **environment: str) -> support.CommandResult:
     done = subprocess.run(
         (*HAOP, *arguments),
@@ -172,8 +179,8 @@ def run(shop: Cluster, *arguments: str, stdin: str = "", **environment: str) -> 
     return support.CommandResult(done.returncode, done.stdout, done.stderr)
 
 
-def entries(shop: Cluster, *arguments: str) -> list[dict[str, str]]:
-    done = run(shop, "logs", "--json", *arguments)
+def entries(in_shop: Haop, *arguments: str) -> list[dict[str, str]]:
+    done = in_shop("logs", "--json", *arguments)
     assert done.code == 0, done.err
     return [json.loads(line) for line in done.out.splitlines()]
 
@@ -186,34 +193,35 @@ def warn(shop: Cluster, *texts: str) -> None:
     )
 
 
-@pytest.mark.runtimes("local", "compose")
-def test_compose_words_work_and_down_v_asks(shop: Cluster) -> None:
-    assert run(shop, "up", "-d", "--wait").code == 0
-    refused = run(shop, "down", "-v")
-    assert refused == run(shop, "down", "--volumes")
+def test_compose_words_work_and_down_v_asks(in_shop: Haop) -> None:
+    assert in_shop("up", "-d", "--wait").code == 0
+    refused = in_shop("down", "-v")
+    assert refused == in_shop("down", "--volumes")
     assert (refused.code, "Delete all data" in refused.err) == (2, True)
-    assert json.loads(run(shop, "ps", "-a", "--json").out)["primary"] == "db1"
-    assert json.loads(run(shop, "switchover", "db2", "--dry-run", "--json").out)["new_primary"] == "db2"
-    assert "db7" in json.loads(run(shop, "switchover", "db7", "--json").out)["error"]
-    assert run(shop, "drill", "show") == run(shop, "drill", "show", "last")
+    assert json.loads(in_shop("ps", "-a", "--json").out)["primary"] == "db1"
+    assert json.loads(in_shop("switchover", "db2", "--dry-run", "--json").out)["new_primary"] == "db2"
+    assert "db7" in json.loads(in_shop("switchover", "db7", "--json").out)["error"]
+    assert in_shop("drill", "show") == in_shop("drill", "show", "last")
 
 
-@pytest.mark.runtimes("local", "compose")
-def test_logs_take_names_a_tail_and_an_end(shop: Cluster) -> None:
+@pytest.mark.runtimes("compose")  # Docker keeps the logs; test_commands.py reads those of processes
+def test_logs_take_names_a_tail_and_an_end(shop: Cluster, in_shop: Haop) -> None:
     warn(shop, "one", "two", "three")
-    last = entries(shop, "db1", "--level", "warning", "-n", "2")
+    last = entries(in_shop, "db1", "--level", "warning", "-n", "2")
     assert [each["message"].splitlines()[0] for each in last] == ["two", "three"]
-    assert {each["node"] for each in entries(shop, "db2", "--tail", "all")} == {"db2"}
-    assert (len(entries(shop, "--tail=3")), entries(shop, "--tail", "0")) == (3, [])
-    assert entries(shop, "--until", "1h") == entries(shop, "-f", "-n", "5", "--until", "1h") == []
-    assert entries(shop, "db1", "--level", "warning", "--until", "0s", "-n", "2") == last
-    assert run(shop, "events", "--until", "1h").out == ""
-    assert datetime.fromisoformat(run(shop, "logs", "-tn1").out.split()[0]).tzinfo
+    assert {each["node"] for each in entries(in_shop, "db2", "--tail", "all")} == {"db2"}
+    assert (len(entries(in_shop, "--tail=3")), entries(in_shop, "--tail", "0")) == (3, [])
+    assert entries(in_shop, "--until", "1h") == []
+    followed = run(shop, "logs", "--json", "-f", "-n", "5", "--until", "1h")
+    assert (followed.code, followed.out) == (0, "")
+    assert entries(in_shop, "db1", "--level", "warning", "--until", "0s", "-n", "2") == last
+    assert in_shop("events", "--until", "1h").out == ""
+    assert datetime.fromisoformat(in_shop("logs", "-tn1").out.split()[0]).tzinfo
     for wrong in (("--tail", "some"), ("db7",), ("--since", "1h", "--until", "2h")):
-        assert run(shop, "logs", *wrong).code == 2
+        assert in_shop("logs", *wrong).code == 2
 
 
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("compose")  # Docker keeps the logs; test_commands.py reads those of processes
 def test_logs_follow_after_their_tail_and_ctrl_c_is_the_last_line(shop: Cluster) -> None:
     warn(shop, "older", "old")
     argv = (*HAOP, "logs", "-f", "--tail", "1", "--level", "warning", "--json", "db1")
@@ -250,12 +258,11 @@ def test_psql_lists_databases_as_the_owner(shop: Cluster) -> None:
     assert "template1" in run(shop, "psql", "-l").out
 
 
-def test_psql_in_a_container_reads_a_file_of_this_machine(folder: Path) -> None:
-    require_compose()
-    with support.running(support.make_project(folder / "shop", runtime="compose")) as shop:
-        (shop.project.root / "one.sql").write_text("SELECT 1;")
-        (folder / "docker").symlink_to(str(shutil.which("docker")))  # a PATH without psql
-        done = run(shop, "psql", "-tAf", "one.sql", PATH=str(folder))
-        assert (done.code, done.out) == (0, "1\n"), done.err
-        for wrong in (("-f", "none.sql"), ("-f", "one.sql", "-o", "result.txt")):
-            assert run(shop, "psql", *wrong, PATH=str(folder)).code == 2
+@pytest.mark.runtimes("compose")
+def test_psql_in_a_container_reads_a_file_of_this_machine(shop: Cluster, folder: Path) -> None:
+    (shop.project.root / "one.sql").write_text("SELECT 1;")
+    (folder / "docker").symlink_to(str(shutil.which("docker")))  # a PATH without psql
+    done = run(shop, "psql", "-tAf", "one.sql", PATH=str(folder))
+    assert (done.code, done.out) == (0, "1\n"), done.err
+    for wrong in (("-f", "none.sql"), ("-f", "one.sql", "-o", "result.txt")):
+        assert run(shop, "psql", *wrong, PATH=str(folder)).code == 2

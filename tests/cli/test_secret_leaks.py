@@ -105,7 +105,7 @@ def leaks(text: str, secrets: dict[str, str]) -> list[str]:
     ]
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
+@pytest.mark.runtimes("local", "compose")  # also Redis and the containers
 def test_no_secret_leaks_to_output_files_or_processes(folder: Path, haop: Haop, runtime: str) -> None:
     """Covers up, a drill with failover and rejoin, psql, dsn, and the --json outputs."""
     every = {"log_statement": "all", "log_min_duration_statement": "0", "log_parameter_max_length": "-1"}

@@ -42,8 +42,7 @@ def run(shop: Cluster, terminal: str, *arguments: str) -> "subprocess.CompletedP
     )
 
 
-@pytest.mark.parametrize("terminal", TERMINALS)
-def test_no_command_ends_with_a_traceback(shop: Cluster, terminal: str) -> None:
+def test_no_command_ends_with_a_traceback_in_ascii(shop: Cluster) -> None:
     for command in (
         ("status",),
         ("check",),
@@ -56,29 +55,27 @@ def test_no_command_ends_with_a_traceback(shop: Cluster, terminal: str) -> None:
         ("render", "--check"),
         ("--help",),
     ):
-        done = run(shop, terminal, *command)
+        done = run(shop, "ascii", *command)
         assert_succeeded(" ".join(command), done)
         assert b"Traceback" not in done.stderr, done.stderr
-    refused = run(shop, terminal, "-C", "/nowhere/ñandú→", "status")
+    refused = run(shop, "ascii", "-C", "/nowhere/ñandú→", "status")
     assert (refused.returncode, b"Traceback" in refused.stderr) == (2, False), refused.stderr
 
 
 def test_screens_of_a_running_cluster_fit_80_columns(shop: Cluster) -> None:
+    """Those that the README's tour does not show."""
     for command in (
-        "up",
-        "status",
         "check",
         "doctor",
         "guard status",
         "drill list",
         "switchover --dry-run",
         "rebuild db2 --dry-run",
-        "events",
         "logs",
     ):
         code = 3 if command == "doctor" else 0  # the tests' clusters run without fsync
         line = f"{shlex.join(HAOP)} {command}"
-        shown = screen.run(line, shop.project.root, answers={"guard at boot?": "n"}, code=code)
+        shown = screen.run(line, shop.project.root, code=code)
         screen.assert_fits(shown)
 
 
@@ -103,13 +100,12 @@ def test_usage_errors_and_questions_fit_80_columns(folder: Path) -> None:
     screen.assert_fits(refused + created)
 
 
-@pytest.mark.parametrize("terminal", ["ascii", "latin-1"])
-def test_drill_prints_its_verdict_in_any_encoding(shop: Cluster, terminal: str) -> None:
-    done = run(shop, terminal, "drill", "failover", "--yes")
+def test_drill_prints_its_verdict_in_latin_1(shop: Cluster) -> None:
+    done = run(shop, "latin-1", "drill", "failover", "--yes")
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.search(rb"PASSED  kill db\d > db\d", done.stdout), done.stdout
     for command in ("events", "logs"):
-        shown = run(shop, terminal, command)
+        shown = run(shop, "latin-1", command)
         assert (shown.returncode, b"Traceback" in shown.stderr) == (0, False), shown.stderr
 
 

@@ -49,7 +49,6 @@ class Terminal:
         os.write(self._ours, key.encode())
 
 
-@pytest.mark.core
 def test_watch_shows_wal_history_node_log_and_sorting(runtime: str) -> None:
     with support.folder() as folder, support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:
         terminal = Terminal(shop)

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote
 
 import psycopg
 
@@ -65,16 +65,11 @@ class Browser:
     def post(self, path: str, **headers: str) -> Answer:
         return self.ask("POST", path, headers)
 
-    def send(self, path: str, form: Mapping[str, str]) -> Answer:
-        """Post a form with a CSRF token."""
-        self.cookies.setdefault("csrftoken", "t" * 32)
-        return self.ask("POST", path, {"X-CSRFToken": self.cookies["csrftoken"]}, urlencode(form).encode())
-
-    def ask(self, method: str, path: str, headers: Mapping[str, str], body: bytes | None = None) -> Answer:
+    def ask(self, method: str, path: str, headers: Mapping[str, str]) -> Answer:
         sent = {key.replace("_", "-"): value for key, value in headers.items()}
         if self.cookies:
             sent["Cookie"] = "; ".join(f"{key}={value}" for key, value in self.cookies.items())
-        request = urllib.request.Request(f"{self.url}{path}", body, sent, method=method)  # noqa: S310 - http
+        request = urllib.request.Request(f"{self.url}{path}", headers=sent, method=method)  # noqa: S310 - http
         begun = time.monotonic()
         try:
             try:

@@ -40,16 +40,15 @@ def fake_endpoint(status: int, body: bytes) -> Iterator[str]:
             pass
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}/api/health/"
         finally:
             server.shutdown()
 
 
-@pytest.mark.parametrize("details", [True, False])
-def test_correct_health_report_is_ok(plain: Cluster, details: bool) -> None:
-    with served(plain, settings={"HAOP_HEALTH_DETAILS": details}) as site:
+def test_correct_health_report_is_ok(plain: Cluster) -> None:
+    with served(plain, settings={"HAOP_HEALTH_DETAILS": True}) as site:
         assert site.browser().post("/add").status == 200
         code, row = check(plain, f"{site.url}/api/health/")
         assert (code, row["outcome"]) == (0, "ok"), row

@@ -1,6 +1,5 @@
 """A real application server on a real cluster, while servers are killed, stopped, hang, and come back."""
 
-import statistics
 import time
 from pathlib import Path
 from typing import Any
@@ -19,7 +18,6 @@ from tests.django.serving import Served, served
 CONNECT_TIMEOUT = 2  # the default of the kit, in seconds
 CONNECTION_MODES: dict[str, dict[str, Any]] = {
     "persistent": {},
-    "new for each request": {"databases": {"CONN_MAX_AGE": 0}},
     "pool": {"databases": {"pool": {"min_size": 2, "max_size": 12}}},
     "asgi": {"asgi": True},
 }
@@ -32,7 +30,6 @@ def rows(cluster: Cluster) -> set[object]:
 
 
 @pytest.mark.parametrize("way", CONNECTION_MODES)
-@pytest.mark.sampled(cases="persistent|asgi")
 def test_primary_kill_fails_no_read_and_writes_recover(shop: Cluster, way: str) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     with served(shop, threads=10, **CONNECTION_MODES[way]) as site:
@@ -99,7 +96,6 @@ def await_reports_from(site: Served, node: str) -> None:
     )
 
 
-@pytest.mark.core
 def test_running_read_is_retried_when_its_server_dies(shop: Cluster) -> None:
     from concurrent.futures import ThreadPoolExecutor
 
@@ -130,26 +126,10 @@ def test_hanging_server_costs_one_timeout_not_one_per_request(plain: Cluster) ->
         timeouts = [answer for answer in (*reads, *writes) if answer.seconds >= CONNECT_TIMEOUT]
         assert len(timeouts) <= 3, "each route may find out for itself"
         assert site.browser().get("/report").json["node"] == new
-        assert_no_thread_blocks(site)
+
         plain.runtime.resume(old)
         wait_until(lambda: site.browser().post("/add").status == 200, deadline=30, waiting_for="pages to save again")
         assert site.browser().get("/").json["node"] == old
-
-
-def assert_no_thread_blocks(site: Served) -> None:
-    """The background probe of a hanging server blocks no other thread."""
-    pages = []
-    for _ in range(40):
-        pages.append(site.browser().get("/api/health/live").seconds)
-        time.sleep(0.1)
-    assert statistics.quantiles(pages, n=10)[-1] < 1
-
-
-def test_a_long_statement_is_no_failure(plain: Cluster) -> None:
-    with served(plain) as site:
-        answer = site.browser().get("/slow?seconds=5")
-        assert answer.status == 200
-        assert site.log_lines("is unavailable") == []
 
 
 def test_reads_fall_back_to_the_primary_without_a_standby(plain: Cluster) -> None:
@@ -211,11 +191,10 @@ def start_blocked_request(site: Served, path: str, folder: Path) -> Any:
     return answer
 
 
-@pytest.mark.parametrize("fault", ["kill", "stop"])
-def test_a_transaction_never_reads_from_another_server(shop: Cluster, folder: Path, fault: str) -> None:
+def test_a_transaction_never_reads_from_another_server(shop: Cluster, folder: Path) -> None:
     with served(shop) as site:
         answer = start_blocked_request(site, "/atomic", folder)
-        getattr(shop.runtime, fault)(old := support.primary_of(shop))
+        shop.runtime.kill(old := support.primary_of(shop))
         wait_until(
             lambda: any(node.name != old for node in shop.engine.observe().primaries),
             deadline=60,

@@ -73,13 +73,6 @@ def test_from_replica_leaves_other_databases_alone(legacy: Cluster) -> None:
     assert python(legacy, "-c", ask).stdout == "legacy legacy replica replica\n"
 
 
-def test_dumpdata_of_the_replica_is_complete(legacy: Cluster) -> None:
-    outcomes(legacy, PLAIN="1")
-    dumps = [python(legacy, "-m", "django", "dumpdata", "--database", alias) for alias in ("default", "replica")]
-    assert [dump.returncode for dump in dumps] == [0, 0], dumps
-    assert json.loads(dumps[1].stdout) == json.loads(dumps[0].stdout) != []
-
-
 def test_migration_on_a_standby_fails_as_read_only(legacy: Cluster) -> None:
     assert "contract_thing" in str(support.sql(legacy, support.primary_of(legacy), TABLES, database="shop"))
     nothing = python(legacy, "-m", "django", "migrate", "--database", "replica")

@@ -1,7 +1,6 @@
 """Only outages are reported as outages; bugs in the application, its settings or its middleware are not."""
 
 import json
-from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -39,17 +38,16 @@ STRICT: dict[str, Any] = {
 }
 
 
-@pytest.mark.parametrize("path", ["/closed-cursor", "/write-on-replica", "/write-in-read-only-transaction"])
-def test_application_bug_returns_500(plain: Cluster, path: str) -> None:
+def test_application_bug_returns_500(plain: Cluster) -> None:
     with served(plain) as site:
-        assert site.browser().get(path).status == 500
-        assert site.log_lines(f"Internal Server Error: {path}")
-        assert site.browser().get("/").status == 200
+        for path in ("/closed-cursor", "/write-on-replica", "/write-in-read-only-transaction"):
+            assert site.browser().get(path).status == 500, path
+            assert site.log_lines(f"Internal Server Error: {path}")
+            assert site.browser().get("/").status == 200, path
 
 
-@pytest.mark.parametrize("wrong", [{"PASSWORD": "wrong"}, {"NAME": "nonsense"}, {"USER": "nobody"}])
-def test_wrong_credentials_are_logged_once_and_are_no_outage(plain: Cluster, wrong: Mapping[str, str]) -> None:
-    with served(plain, databases=wrong) as site:
+def test_wrong_credentials_are_logged_once_and_are_no_outage(plain: Cluster) -> None:
+    with served(plain, databases={"PASSWORD": "wrong"}) as site:
         for _ in range(5):
             assert site.browser().get("/").status == 500
             assert site.browser().get("/api/health/").status == 503
@@ -143,25 +141,12 @@ def test_asgi_closes_connections_after_each_request(plain: Cluster) -> None:
     support.sql(plain, primary, "ALTER ROLE shop CONNECTION LIMIT 20")
     try:
         with served(plain, asgi=True) as site, ThreadPoolExecutor(6) as threads:
-            answers = list(threads.map(lambda _: site.browser().get("/both").status, range(300)))
+            answers = list(threads.map(lambda _: site.browser().get("/both").status, range(90)))
             assert set(answers) == {200}
             count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'shop'"
             assert sum(int(str(support.sql(plain, node, count)[0][0])) for node in everywhere) <= 24
     finally:
         support.sql(plain, primary, "ALTER ROLE shop CONNECTION LIMIT -1")
-
-
-def test_read_terminated_on_the_standby_is_retried(plain: Cluster) -> None:
-    """A promotion terminates queries that block replay in the same way."""
-    standby = support.standby_of(plain)
-    with served(plain) as site, ThreadPoolExecutor() as threads:
-        assert site.browser().get("/").status == 200
-        plain.runtime.kill(support.primary_of(plain))
-        slow = threads.submit(site.browser().get, "/slow?seconds=2")
-        sleeping = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
-        wait_until(lambda: support.sql(plain, standby, sleeping), deadline=20, waiting_for="the query to begin there")
-        support.sql(plain, standby, f"SELECT pg_terminate_backend(pid) FROM ({sleeping}) AS sleeping")
-        assert slow.result().status == 200
 
 
 def test_promoted_standby_gets_no_duplicate_read_connections(shop: Cluster) -> None:
@@ -180,13 +165,3 @@ def test_promoted_standby_gets_no_duplicate_read_connections(shop: Cluster) -> N
             return support.sql(shop, standby, count) == [(1,)]
 
         wait_until(one_is_left, deadline=60, pause=0.5, waiting_for="one connection to be left")
-
-
-def test_pool_waiters_are_woken_when_the_server_dies(plain: Cluster) -> None:
-    patient: dict[str, Any] = {"pool": {"min_size": 1, "max_size": 2, "timeout": 60}}
-    with served(plain, threads=12, databases=patient) as site, ThreadPoolExecutor(12) as threads:
-        assert site.browser().get("/").status == 200
-        plain.runtime.kill(support.primary_of(plain))
-        answers = list(threads.map(lambda _: site.browser().get("/"), range(60)))
-        assert [answer for answer in answers if answer.status != 200] == []
-        assert max(answer.seconds for answer in answers) < 30

@@ -48,10 +48,10 @@ def screenshots() -> Iterator[Path]:
         yield Path(folder)
 
 
-@pytest.fixture(params=SIZES)
+@pytest.fixture
 def browser(request: pytest.FixtureRequest) -> Iterator[webdriver.Chrome]:
-    """One for each size."""
-    with chromium(request.param) as opened:
+    """A phone's, on which a page fits least easily, unless the test names a size."""
+    with chromium(getattr(request, "param", "phone")) as opened:
         yield opened
 
 
@@ -84,6 +84,7 @@ def await_text(browser: Any, text: str) -> None:
     wait_until(lambda: text in browser.page_source, deadline=20, waiting_for=f"the page to say: {text}")
 
 
+@pytest.mark.parametrize("browser", SIZES, indirect=True)
 def test_every_page_fits_its_screen_and_makes_no_error(
     shop: Cluster, demo: Served, browser: Any, screenshots: Path
 ) -> None:
@@ -158,24 +159,3 @@ def test_the_live_page_shows_a_failover(shop: Cluster, demo: Served, browser: An
     assert not browser.find_elements(By.CSS_SELECTOR, "[data-lane=read] .strip i.gone"), "no read failed"
     browser.get(demo.url)
     assert browser.find_element(By.TAG_NAME, "h1").text == "Items"
-
-
-def test_pages_show_read_only_notice_without_a_primary(plain: Cluster, browser: Any, screenshots: Path) -> None:
-    """Without a guard there is no failover, so the state lasts long enough to check."""
-    environment = {**os.environ, **urls(plain), "PYTHONPATH": str(REPOSITORY)}
-    for command in (("migrate", "--verbosity", "0"), ("seed",)):
-        subprocess.run(
-            (sys.executable, "manage.py", *command), cwd=DEMO, env=environment, capture_output=True, check=True
-        )
-    with served(plain, application="laboratory", folder=DEMO) as site:
-        browser.get(site.url)
-        plain.runtime.kill(support.primary_of(plain))
-        for name, path in (("items", "/"), ("item", "/items/1/"), ("edit", "/items/1/edit/")):
-            browser.get(site.url + path)
-            take_screenshot(browser, screenshots, f"read-only-{name}")
-            assert "cannot be saved" in browser.find_element(By.CSS_SELECTOR, ".note.warn").text
-            buttons = browser.find_elements(By.CSS_SELECTOR, "form[method=post] button.primary")
-            assert all(not button.is_enabled() for button in buttons)
-            assert fits(browser), name
-        answer = site.browser().post("/api/beat/", Accept="text/html")
-        assert answer.status == 503

@@ -6,12 +6,8 @@ import subprocess
 import sys
 from contextlib import ExitStack
 
-import pytest
-
 from tests import support
 from tests.django.serving import REPOSITORY, urls
-
-pytestmark = pytest.mark.core
 
 # Where the request is when the pool is closed; see pool_race.py.
 POINTS = (

@@ -26,7 +26,6 @@ def replay_paused(cluster: Cluster, standby: str) -> Iterator[None]:
         support.sql(cluster, standby, "SELECT pg_wal_replay_resume()")
 
 
-@pytest.mark.core
 def test_reads_and_writes_are_routed_by_role(plain: Cluster) -> None:
     old, standby = support.primary_of(plain), support.standby_of(plain)
     for asgi in (False, True):
@@ -45,7 +44,6 @@ def test_reads_and_writes_are_routed_by_role(plain: Cluster) -> None:
         assert site.browser().get("/").json["node"] == standby, "the setting for whole apps"
 
 
-@pytest.mark.core
 def test_a_client_reads_its_own_writes(plain: Cluster) -> None:
     """While replay is paused, the writer reads from the primary, and other clients from the standby."""
     old, standby = support.primary_of(plain), support.standby_of(plain)

@@ -117,7 +117,7 @@ def await_other_primary(cluster, old):
     )
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
+@pytest.mark.core
 def test_failover_and_switchover_cost_one_reconnect(shop):
     def move(_):
         with guard_hold.hold(shop.project, "switchover"):
@@ -135,7 +135,6 @@ def test_failover_and_switchover_cost_one_reconnect(shop):
         support.await_health(shop, 90)
 
 
-@pytest.mark.slow("compose")
 def test_session_features_work_through_endpoint(shop):
     admin = shop.accounts.admin
     with connect(shop, options="-c statement_timeout=1234") as listener, connect(shop, login=admin) as other:
@@ -189,7 +188,7 @@ def test_connection_waits_if_it_is_opened_just_after_the_primary_began_to_hang(s
     support.await_health(shop, 90)
 
 
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("local", "compose")  # Docker forwards the published port
 def test_client_that_waits_for_an_answer_gets_an_error_if_the_endpoint_is_killed(shop):
     """Forwarding by the kernel would be faster, but would leave that client waiting."""
     sleeping = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
@@ -262,7 +261,6 @@ def test_login_warning_does_not_close_endpoint(shop):
         support.sql(shop, primary, f"ALTER ROLE {role} RESET default_text_search_config")
 
 
-@pytest.mark.slow("compose")
 def test_read_endpoint_prefers_streaming_standby(shop):
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     await_routed_to(shop, standby, read=True)
@@ -305,7 +303,6 @@ def test_no_waiting_connection_is_forgotten_if_haproxy_gets_little_processor_tim
     support.await_health(shop, 90)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_fenced_node_gets_no_connections(shop):
     primary = support.primary_of(shop)
     with connect(shop) as before:
@@ -334,7 +331,6 @@ def test_endpoint_avoids_older_timeline_until_rebuild(shop):
     support.await_health(shop, 90)
 
 
-@pytest.mark.slow("compose")
 def test_guard_restarts_killed_endpoint_in_drill(haop, shop):
     done = haop("-C", str(shop.project.root), "drill", "run", "endpoint-killed", "--yes", "--json")
     assert done.code == 0, done
@@ -414,7 +410,6 @@ def test_repeated_writes_to_standby_are_reported(shop):
         switchover.execute(shop, switchover.plan(shop, None), Quiet(), lambda *_: None)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_adding_the_endpoint_and_then_a_node_needs_no_restart(folder, runtime, major):
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as first:
         config = first.project.root / "haop.toml"

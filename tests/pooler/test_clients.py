@@ -1,4 +1,4 @@
-"""Databases, startup parameters, settings and roles through the pooler, in each version of PgBouncer."""
+"""Databases, startup parameters, settings and roles through the pooler, in an old and a new PgBouncer."""
 
 import json
 import socket
@@ -10,7 +10,6 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from haop.errors import Refused
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -29,21 +28,14 @@ COPY public.moved (n) FROM stdin;
 \.
 """
 DEFAULT_PATH = '"$user", public'
-SERVERS = [("local", 15), ("compose", 15), ("compose", 17), ("compose", 18)]  # the local 18 has no TLS
-pytestmark = [
-    pytest.mark.parametrize(("runtime", "major"), SERVERS, indirect=["runtime"], scope="module"),
-]
+SERVERS = [("local", 15), ("compose", 18)]  # the local 18 has no TLS
+pytestmark = pytest.mark.parametrize(("runtime", "major"), SERVERS, indirect=["runtime"], scope="module")
 
 
 @pytest.fixture(scope="module")
 def shop(runtime, major):
-    """The images have PgBouncer 1.18, 1.24 and 1.26. The database OTHER is created after `haop up`."""
-    if major == 17:
-        require(18, runtime)
-        if "postgres:17" not in support.compose_images():
-            pytest.skip("the image postgres:17 is not on this machine")
-    stand_in = "old-pgbouncer" if (runtime, major) == ("compose", 15) else None
-    with pooled(runtime, postgres=require(major, runtime), stand_in=stand_in) as cluster:
+    """The machine has PgBouncer 1.18, the image 1.26. The database OTHER is created after `haop up`."""
+    with pooled(runtime, postgres=require(major, runtime)) as cluster:
         administer(cluster, 'CREATE DATABASE "Other-db.2 ""b""" OWNER shop TEMPLATE template0')
         administer(cluster, "CREATE TABLE pooled (n int); GRANT ALL ON pooled TO PUBLIC", OTHER)
         administer(cluster, "GRANT CONNECT ON DATABASE postgres, shop TO PUBLIC")
@@ -102,15 +94,6 @@ def test_switchover_pauses_writers_of_every_database_but_not_readers(shop):
     assert support.primary_of(shop) != old
     assert not [error for client in writers for error in client.errors]
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the new standby")
-
-
-def test_open_transaction_in_other_database_blocks_switchover(shop):
-    with connect(address(shop, dbname=OTHER)) as idle:
-        idle.execute("BEGIN")
-        with pytest.raises(Refused, match=r"--force would end: process \d+ of shop"):
-            switch_over(shop)
-        idle.execute("COMMIT")
-        assert value(idle, "SELECT 1") == 1
 
 
 @pytest.mark.parametrize(
@@ -179,3 +162,11 @@ def test_superuser_owner_is_not_reported_as_outage(shop, haop):
     found = [each for each in json.loads(done.out)["findings"] if each["code"].startswith("pooler")]
     assert [(each["code"], each["severity"]) for each in found] == [("pooler-superuser", "info")]
     assert done.code == 0
+
+
+def test_pooler_rejects_superuser_and_hides_credentials(shop):
+    admin = shop.accounts.admin
+    with pytest.raises(psycopg.OperationalError):
+        psycopg.connect(make_conninfo(pooler_dsn(shop), user=admin.user, password=admin.password))
+    allowed = "SELECT has_function_privilege('shop', 'haop_pooler.credentials(text)', 'EXECUTE')"
+    assert support.sql(shop, support.primary_of(shop), allowed, database="haop_maintenance") == [(False,)]

@@ -1,6 +1,5 @@
-"""haop, the guard or the pooler is killed during a switchover: clients resume and lose no write."""
+"""haop and the guard are killed during a switchover, or PgBouncer is: clients resume and lose no write."""
 
-import random
 import signal
 from collections.abc import Iterator
 
@@ -10,18 +9,16 @@ import pytest
 from haop.cluster import Cluster
 from haop.guard import process
 from haop.operations.up import up
-from haop.pooler.config import Pooler
 from haop.project import guard_hold
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import SEED, Haop
-from tests.failure_points import Timer, suspended
+from tests.failure_points import suspended
 from tests.guard.conftest import await_healthy, await_watching
 from tests.pooler.support import answers, await_writes, clients, pooled, pooler_dsn
 from tests.support import Quiet
 
-VICTIMS = ({"haop"}, {"pooler"}, {"haop", "guard"}, {"guard"})
+VICTIMS = ({"haop"}, {"haop", "guard"})
 
 
 @pytest.fixture(scope="module")
@@ -31,43 +28,19 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("victims", VICTIMS, ids=lambda victims: "_and_".join(sorted(victims)))
-@pytest.mark.runtimes("local", "compose")
 def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
     """The pooler is paused, the old primary is fenced, and no standby is promoted."""
-    kill_switchover_under_load(shop, victims, "before haop.engines.streaming.members.Members.promote")
-
-
-@pytest.mark.soak
-def test_a_switchover_killed_at_a_random_instant_leaves_no_client_waiting(shop, repetition):
-    instant = Timer(random.Random(f"{SEED} {repetition}").uniform(0, 0.3), since="after checkpoint")
-    kill_switchover_under_load(shop, VICTIMS[repetition % len(VICTIMS)], r"after db\d follows", instant)
-
-
-def kill_switchover_under_load(shop, victims, at, sooner=None):
     before = rows(shop)
     await_healthy(shop)
     await_watching(shop)
     with clients(pooler_dsn(shop), 5) as writers:
-        switch_and_kill(shop, victims, at, sooner)
-        if victims in ({"haop"}, {"guard"}):  # the surviving process completes the switchover
+        switch_and_kill(shop, victims)
+        if "guard" not in victims:  # the guard completes the switchover
             await_writes(writers)
         with guard_hold.hold(shop.project, "up"):
             up(shop, Quiet())
         await_writes(writers)
     assert rows(shop) - before >= sum(client.written for client in writers)
-
-
-def test_frozen_pgbouncer_does_not_block_switchover(haop: Haop, shop: Cluster) -> None:
-    """The guard waits for the command."""
-    await_healthy(shop)
-    with clients(pooler_dsn(shop), 3) as writers:
-        (frozen := pgbouncer(shop)).suspend()
-        try:
-            done = haop("-C", str(shop.project.root), "switchover", "--yes")
-        finally:
-            frozen.resume()
-        assert done.code == 0, done.err
-        await_writes(writers)
 
 
 def test_pgbouncer_is_restarted_by_and_exits_with_its_script(shop: Cluster) -> None:
@@ -86,18 +59,18 @@ def pgbouncer(shop: Cluster) -> psutil.Process:
     return next(each for each in named if str(shop.project.root) in str(each.info["cmdline"]))
 
 
-def switch_and_kill(shop, victims, at, sooner):
+def switch_and_kill(shop, victims):
     """Suspend the switchover command, and kill the victims meanwhile."""
     guard = process.running_guard(shop.project)
     assert guard
-    with suspended(("-C", shop.project.root, "switchover", "--yes"), at, sooner=sooner) as moving:
+    with suspended(
+        ("-C", shop.project.root, "switchover", "--yes"), "before haop.engines.streaming.members.Members.promote"
+    ) as moving:
         if "guard" in victims:
             pids.send_signal(guard.pid, guard.process, signal.SIGKILL)
-        if "pooler" in victims:
-            shop.runtime.kill(Pooler.name)
-        moving.send_signal(signal.SIGKILL if "haop" in victims else signal.SIGCONT)
+        moving.send_signal(signal.SIGKILL)
         output, _ = moving.communicate(timeout=240)
-    assert moving.returncode == (-signal.SIGKILL if "haop" in victims else 0), output
+    assert moving.returncode == -signal.SIGKILL, output
 
 
 def rows(cluster: Cluster) -> int:

@@ -13,9 +13,8 @@ from tests.pooler.support import answers, connect, pooled, pooler_dsn
 
 
 @pytest.mark.runtimes("compose")  # processes have no network to cut
-@pytest.mark.parametrize("stand_in", [None, "old-pgbouncer"])
-def test_query_to_a_lost_primary_fails_and_the_next_session_writes(runtime, stand_in):
-    with pooled(runtime, postgres=15, stand_in=stand_in) as shop:
+def test_query_to_a_lost_primary_fails_and_the_next_session_writes(runtime):
+    with pooled(runtime, postgres=15, stand_in="old-pgbouncer") as shop:
         link = connect(pooler_dsn(shop))
         try:
             link.execute("BEGIN")

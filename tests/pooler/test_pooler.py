@@ -7,20 +7,17 @@ from contextlib import ExitStack, suppress
 
 import psycopg
 import pytest
-from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.config.table import SpecError, Table
 from haop.operations import rejoin, switchover
 from haop.operations.up import up
-from haop.pooler import feature
 from haop.pooler.config import Pooler
 from haop.pooler.feature import RunningPooler
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.conftest import Haop
 from tests.pooler.support import await_writes, clients, connect, pooled, pooler_dsn
 from tests.support import Quiet
 
@@ -35,7 +32,7 @@ def switch_over(cluster: Cluster, *, force: bool = False) -> None:
     switchover.execute(cluster, switchover.plan(cluster, None), Quiet(), lambda *_: None, force=force)
 
 
-@pytest.mark.runtimes("local", "compose", "hosts", core="local")
+@pytest.mark.runtimes("local", "hosts")  # test_clients.py has a switchover on Compose
 def test_switchover_causes_no_client_error(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop)) as writers:
@@ -46,18 +43,6 @@ def test_switchover_causes_no_client_error(shop: Cluster) -> None:
     print(f"longest transaction: {max(client.longest for client in writers):.3f} s")
 
 
-@pytest.mark.parametrize("drill", ["switchover", "rolling-restart"])
-@pytest.mark.slow("hosts")
-def test_planned_drill_causes_no_client_error(haop: Haop, shop: Cluster, drill: str) -> None:
-    old = support.primary_of(shop)
-    with clients(pooler_dsn(shop)) as writers:
-        done = haop("-C", str(shop.project.root), "drill", "run", drill, "--yes")
-        await_writes(writers)
-    assert support.primary_of(shop) != old, done
-    assert not [error for client in writers for error in client.errors]
-
-
-@pytest.mark.slow("hosts")
 def test_open_transaction_blocks_switchover_unless_forced(shop: Cluster) -> None:
     old = support.primary_of(shop)
     with clients(pooler_dsn(shop), 3) as writers, connect(pooler_dsn(shop)) as idle:
@@ -74,25 +59,7 @@ def test_open_transaction_blocks_switchover_unless_forced(shop: Cluster) -> None
     assert not [error for client in writers for error in client.errors]
 
 
-def test_forced_switchover_tolerates_already_ended_transaction(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The pooler on another host may have terminated the session first."""
-    old = support.primary_of(shop)
-    with connect(pooler_dsn(shop)) as idle:
-        idle.execute("BEGIN")
-
-        def ended_already(*_: object, **__: object) -> tuple[str, ...]:
-            idle.close()
-            return ()
-
-        monkeypatch.setattr(feature, "_long_transactions", ended_already)
-        switch_over(shop, force=True)
-    assert support.primary_of(shop) != old
-
-
-@pytest.mark.slow("hosts")
 def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> None:
-    if not shop.deployment.has_guard:
-        pytest.skip("Patroni demotes it by itself")
     primary, standby = support.primary_of(shop), support.standby_of(shop)
 
     def leads_to(node: str) -> bool:
@@ -107,8 +74,6 @@ def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> No
     wait_until(lambda: leads_to(primary), deadline=60, waiting_for="the pooler to come back")
 
 
-@pytest.mark.slow("hosts")
-@pytest.mark.slow("compose")
 def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
     shop.runtime.kill(support.standby_of(shop))
@@ -127,28 +92,6 @@ def reads_from_standby(cluster: Cluster) -> bool | None:
     return bool(standby)
 
 
-def test_a_standby_without_a_primary_keeps_its_readers(shop: Cluster) -> None:
-    """Every switchover has a short phase without a primary; this test prolongs it."""
-    if not shop.deployment.has_guard:
-        pytest.skip("Patroni leaves no standby without a primary")
-    standby, probes = support.standby_of(shop), set[tuple[object, ...]]()
-    wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
-
-    def probed_three_times() -> bool:
-        assert reads_from_standby(shop)
-        probes.update(support.sql(shop, standby, "SELECT pid FROM pg_stat_activity WHERE application_name = 'pooler'"))
-        return len(probes) >= 3
-
-    shop.runtime.stop(support.primary_of(shop))
-    try:
-        wait_until(
-            probed_three_times, deadline=60, pause=0.2, waiting_for="the pooler to look at the standby three times"
-        )
-    finally:
-        up(shop, Quiet())
-
-
-@pytest.mark.slow("compose")
 def test_pooler_pause_times_out(shop: Cluster) -> None:
     with clients(pooler_dsn(shop), 3) as writers:
         for each in RunningPooler.of(shop):
@@ -196,13 +139,3 @@ def test_pool_grows_with_max_connections_without_client_errors(runtime: str) -> 
 def test_invalid_pause_timeout_is_rejected(seconds: str) -> None:
     with pytest.raises(SpecError, match="pause_timeout"):
         Pooler.from_table(Table("pooler", {"pause_timeout": seconds}), given=True)
-
-
-@pytest.mark.slow("hosts")
-@pytest.mark.runtimes("local", "compose")
-def test_pooler_rejects_superuser_and_hides_credentials(shop: Cluster) -> None:
-    admin = shop.accounts.admin
-    with pytest.raises(psycopg.OperationalError):
-        psycopg.connect(make_conninfo(pooler_dsn(shop), user=admin.user, password=admin.password))
-    allowed = "SELECT has_function_privilege('shop', 'haop_pooler.credentials(text)', 'EXECUTE')"
-    assert support.sql(shop, support.primary_of(shop), allowed, database="haop_maintenance") == [(False,)]

@@ -5,7 +5,6 @@ import json
 import psycopg
 import pytest
 
-from tests.conftest import require
 from tests.pooler.support import pooled, pooler_dsn, version
 
 CODE = "pooler-prepared-statements"
@@ -13,9 +12,7 @@ CODE = "pooler-prepared-statements"
 
 @pytest.fixture(scope="module")
 def shop(runtime):
-    """On Compose with Debian 12's own PgBouncer, 1.18."""
-    postgres, stand_in = (require(15, runtime), "old-pgbouncer") if runtime == "compose" else (None, None)
-    with pooled(runtime, postgres=postgres, stand_in=stand_in) as cluster:
+    with pooled(runtime) as cluster:
         yield cluster
 
 
@@ -23,7 +20,6 @@ def is_old(cluster):
     return version(cluster) < (1, 21)
 
 
-@pytest.mark.core
 def test_prepared_statements_do_not_leak_between_clients(shop):
     """At its defaults psycopg prepares a statement at the sixth use; each client calls its first one `_pg3_0`."""
     add, subtract = "SELECT 100 + %s", "SELECT 100 - %s"
