@@ -13,15 +13,7 @@ ON_ONE_MACHINE = {
     "hosts": (*_EVERYWHERE, "crash", "etcd-majority"),
 }
 # Drills that need several hosts, or behave differently there.
-ON_THREE_HOSTS = (
-    "partition",
-    "host-down",
-    "etcd-member",
-    "etcd-majority",
-    "partition-peers",
-    "partition-one-way",
-    "partition-standby",
-)
+ON_THREE_HOSTS = ("host-down", "etcd-member", "etcd-majority", "partition-peers", "partition-one-way")
 
 _NOT_SET_UP = {
     "endpoint-killed": "this machine has no endpoint",

@@ -100,10 +100,6 @@ class Site:
         finally:
             self.machine(node).run("nft", "delete table ip test")
 
-    def rotate_passwords(self) -> None:
-        env = self.root / ".env"
-        env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.+$", lambda line: f"{line[0]}x", env.read_text()))
-
     def delete(self, host: str, service: str) -> None:
         """Delete the container and the volume of a service."""
         docker = ("docker", "-H", self.hosts[host].engine)

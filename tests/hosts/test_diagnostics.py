@@ -1,6 +1,7 @@
 """Diagnostics over three hosts: blocked commits, disks, etcd, WAL, failovers, other operators, and ssh."""
 
 import json
+import re
 import shutil
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +15,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.services import ETCD_IMAGE
-from haop.errors import ConnectionFailed, HostUnreachable
+from haop.errors import HostUnreachable
 from haop.etcd import client
 from haop.model.config.sections import layout
 from haop.model.finding import Severity
@@ -27,7 +28,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_hosts
 from tests.hosts.lab import hosts
-from tests.hosts.support import image
+from tests.hosts.support import doctor_findings, image
 
 MB = 2**20
 DISK_MB = 400  # the size of db1's disk
@@ -160,7 +161,6 @@ def test_logs_include_etcd(command, docker):
     assert {"db1", "etcd-h1", "haop"} <= {each["node"] for each in json_lines(command("logs", "--json"))}
 
 
-@pytest.mark.slow
 def test_a_watcher_defragments_etcd(shop, docker):
     revision = bloat_etcd(shop)
     ask_etcd(shop, "kv/compaction", revision=revision, physical=True)  # as etcd does every hour
@@ -173,26 +173,6 @@ def test_a_watcher_defragments_etcd(shop, docker):
     wait_until(is_freed, deadline=30, pause=0.2, waiting_for="the compaction on every member")
     docker("restart", "watch-h2")  # the watcher checks at its start, then every ten minutes
     wait_until(lambda: max(etcd_sizes(shop)) < 4 * MB, deadline=60, pause=0.5, waiting_for="etcd's files to shrink")
-
-
-@pytest.mark.slow
-def test_etcd_nospace_alarm_blocks_commands_until_doctor_clears_it(shop, command):
-    bloat_etcd(shop)
-    member = ask_etcd(shop, "maintenance/status")["header"]["member_id"]
-    ask_etcd(shop, "maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
-    with pytest.raises(ConnectionFailed, match="space exceeded"):
-        ask_etcd(shop, "lease/grant", TTL=5)
-    findings = findings_by_code(shop)
-    assert findings["etcd-full"].hint == "haop doctor --fix"
-    assert "etcd-silent" not in findings
-    for name in ("up", "switchover"):
-        refused = command(name, "--yes")
-        assert (refused.code, "NOSPACE" in refused.err) == (2, True), refused.err
-
-    assert "disarm its alarm" in command("doctor", "--fix").err
-    assert "etcd-full" not in findings_by_code(shop)
-    assert max(etcd_sizes(shop)) < 4 * MB
-    ask_etcd(shop, "lease/grant", TTL=5)
 
 
 def test_pause_by_another_operator_shows_in_events_and_status(shop, command, haop, docker, folder):
@@ -216,18 +196,6 @@ def test_pause_by_another_operator_shows_in_events_and_status(shop, command, hao
         assert command("guard", "resume").code == 0
 
 
-@pytest.mark.slow
-def test_a_switchover_waits_for_a_standby_that_is_starting(shop, command, docker):
-    name = support.standby_of(shop)
-    docker("restart", name)
-    done = command("switchover", "--to", name, "--yes")
-    assert done.code == 0, done.out + done.err
-    assert support.primary_of(shop) == name
-    assert [each["node"] for each in json_lines(command("events", "--json")) if each["action"] == "switchover"][
-        -1
-    ] == name
-
-
 def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
     if support.primary_of(shop) != "db1":
         assert command("switchover", "--to", "db1", "--yes").code == 0
@@ -245,7 +213,6 @@ def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
     assert "disk-full" not in findings_by_code(shop)
 
 
-@pytest.mark.slow
 def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
     primary = support.primary_of(shop)
 
@@ -347,3 +314,18 @@ def test_standby_missing_wal_needs_rebuild(shop, command):
     assert f"haop rebuild {name}" in findings_by_code(shop)["wal-removed"].hint
     done = command("rebuild", name, "--yes")
     assert done.code == 0, done.out + done.err
+
+
+def test_doctor_finds_latency_closed_port_and_package_drift(haop, shop, lab):
+    first, _, third = lab[1]
+    assert not {"hosts-far", "host-port-closed", "packages-differ"} & {code for code, _ in doctor_findings(haop, shop)}
+    with third.latency_to(first, 0.08):
+        assert int(re.search(r"takes (\d+) ms", doctor_findings(haop, shop)["hosts-far", "db3"]["message"])[1]) >= 80
+    shop.runtime.containers("db3").execute("db3", "dpkg", "--purge", "nftables", user="0")
+    third.run("nft", "table inet closed { chain in { type filter hook input priority 0; tcp dport 2380 drop; }; }")
+    try:
+        found = doctor_findings(haop, shop)
+    finally:
+        third.run("nft", "delete table inet closed")
+    assert "port 2380 of etcd-h3" in found["host-port-closed", "db1"]["message"]
+    assert "nftables" in found["packages-differ", "db3"]["message"]

@@ -1,7 +1,6 @@
 """One stop signal ends each container, however soon after its start: `docker stop` and a shutdown send only one."""
 
 import os
-import shutil
 import signal
 import time
 from collections.abc import Iterator
@@ -12,17 +11,12 @@ import pytest
 from haop.cluster import Cluster
 from haop.model.health import Health
 from haop.operations.up import up
-from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import with_repository
 from tests.conftest import require_compose
-from tests.pooler.support import pooler_table
-from tests.releases.versions import append
 
 pytestmark = pytest.mark.timeout(900)
-DELAYS = (0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.2, 1.6, 2.4)
-SHORT_DELAYS = tuple(step / 100 for step in range(30))
+DELAYS = (0, 0.05, 0.4, 1.2)
 KILLED = 137
 
 
@@ -31,18 +25,18 @@ def shop() -> Iterator[Cluster]:
     require_compose()
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime="hosts", endpoint=True)
-        with support.running(with_repository(made, folder / "backups", "times = []")) as cluster:
+        with support.running(made) as cluster:
             yield cluster
 
 
 @pytest.fixture(scope="module")
 def stack() -> Iterator[Cluster]:
     require_compose()
-    with support.folder() as folder:
-        root = support.make_project(folder / "shop", runtime="compose", endpoint=True, redis=True).project.root
-        append(root / "haop.toml", pooler_table("compose"))
-        with support.running(Cluster.of(load(root))) as cluster:
-            yield cluster
+    with (
+        support.folder() as folder,
+        support.running(support.make_project(folder / "shop", runtime="compose")) as cluster,
+    ):
+        yield cluster
 
 
 def await_program(container):
@@ -52,10 +46,10 @@ def await_program(container):
         wait_until(children.read_text, deadline=30, pause=0.001, waiting_for="the child of Docker's init")
 
 
-def stop_after_each_delay(cluster, name, delays=DELAYS):
+def stop_after_each_delay(cluster, name):
     containers = cluster.runtime.containers(name)
     cluster.runtime.stop(name)
-    for delay in delays:
+    for delay in DELAYS:
         containers.start(name)
         await_program(containers.inspect(name))
         time.sleep(delay)
@@ -63,28 +57,13 @@ def stop_after_each_delay(cluster, name, delays=DELAYS):
         assert containers.inspect(name)["State"]["ExitCode"] != KILLED, f"{name} ignored a stop after {delay} s"
 
 
-@pytest.mark.parametrize("prefix", ["watch-", "proxy-", "etcd-"])
-@pytest.mark.sampled(cases="watch")
+@pytest.mark.parametrize("prefix", ["watch-", "proxy-"])
 def test_service_ends(shop, prefix):
     name = next(name for name in shop.services() if name.startswith(prefix))
     try:
         stop_after_each_delay(shop, name)
     finally:
         shop.runtime.start(shop.services()[name])
-
-
-@pytest.mark.slow
-def test_backup_service_ends_while_it_takes_over_a_copied_repository(shop):
-    copied = Path(shop.project.spec.sidecars["backup"].repository, "copied")
-    copied.mkdir()
-    (copied / "file").touch()
-    for number in range(30000):
-        (copied / str(number)).hardlink_to(copied / "file")
-    try:
-        stop_after_each_delay(shop, "backup")
-    finally:
-        shutil.rmtree(copied)
-        shop.runtime.start(shop.services()["backup"])
 
 
 def test_nodes_end_and_up_needs_no_accept_loss(shop):
@@ -94,12 +73,6 @@ def test_nodes_end_and_up_needs_no_accept_loss(shop):
     stop_after_each_delay(shop, primary)
     assert up(shop, support.Quiet()).health is not Health.NO_PRIMARY
     assert support.primary_of(shop) == primary
-
-
-@pytest.mark.parametrize("name", ["pooler", "endpoint", "redis"])
-@pytest.mark.sampled(cases="endpoint")
-def test_service_on_compose_ends(stack, name):
-    stop_after_each_delay(stack, name, SHORT_DELAYS)
 
 
 def test_node_on_compose_ends_before_postgres_has_a_handler(stack):

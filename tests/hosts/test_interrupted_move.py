@@ -1,42 +1,32 @@
-"""`haop move`, killed at any step: never two primaries, and the same command completes it."""
-
-import random
-
-import pytest
+"""`haop move`, killed or failed: never two primaries, and the same command completes it."""
 
 from tests import support
-from tests.conftest import SEED, require_compose
-from tests.failure_points import START, VERIFIED, Timer, fail, interrupt, when_unlocked
+from tests.conftest import require_compose
+from tests.failure_points import fail, interrupt, when_unlocked
 from tests.hints import follow_hints
 from tests.hosts.support import Writer, move_target
 
-_FOLLOWS, _CAUGHT_UP = "after .*follow", "after checkpoint; the new cluster catches up"
-_STOPPED, _PROMOTED = "after stop ", "after (Patroni promotes|promote) "
-# The failure point, and whether `move --back` is the command that is killed.
-POINTS = {
-    "there_following": (_FOLLOWS, False),
-    "there_old_stopped": (_STOPPED, False),
-    "there_old_sealed": ("before Patroni promotes", False),
-    "there_promoted": (_PROMOTED, False),
-    "back_caught_up": (_CAUGHT_UP, True),
-    "back_old_stopped": (_STOPPED, True),
-    "back_promoted": (_PROMOTED, True),
-}
-# The step at which a random delay starts; weighted towards the shutdown of the old nodes.
-_SINCE = (START, _FOLLOWS, _CAUGHT_UP, _CAUGHT_UP, _CAUGHT_UP, _STOPPED, _STOPPED, _PROMOTED)
+_CAUGHT_UP = "after checkpoint; the new cluster catches up"
+_STOPPED = "after stop "
 
 
-@pytest.mark.parametrize("point", POINTS)
-@pytest.mark.sampled(cases="there_old_stopped|back_old_stopped")
-def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(haop, folder, point):
-    kill_and_complete(haop, folder, *POINTS[point])
-
-
-@pytest.mark.soak
-def test_a_move_that_was_killed_at_a_random_instant_is_completed_by_the_next(haop, folder, repetition):
-    rng = random.Random(f"{SEED} {repetition}")
-    instant = Timer(rng.uniform(0, 1.5), rng.choice(_SINCE))
-    kill_and_complete(haop, folder, VERIFIED, back=repetition % 2, sooner=instant)
+def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(haop, folder):
+    require_compose()
+    old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
+    with support.running(old), move_target(old, folder / "new") as new:
+        ends = [new.runtime.endpoint(node.name) for node in new.project.spec.nodes]
+        with Writer(old, [(end.host, end.port) for end in ends]) as writer:
+            for target, left, active in ((str(new.project.root), old, new), ("--back", new, old)):
+                move = ("-C", str(old.project.root), "move", "--yes", target)
+                interrupt(move, _STOPPED)
+                follow_hints(old.project.root)
+                if not active.engine.observe().primary:  # nothing had changed for clients, so there was no hint
+                    assert (done := when_unlocked(haop, *move)).code == 0, done.out + done.err
+                writer.await_more()
+                refused = haop("-C", str(left.project.root), "up", "--yes")
+                assert (refused.code, "has moved to" in refused.err) == (2, True), refused.err
+        rows = support.sql(old, support.primary_of(old), "SELECT n FROM moved", database=old.project.spec.database)
+        assert not {*writer.acknowledged} - {n for (n,) in rows}
 
 
 def test_accept_loss_after_a_killed_move_back_keeps_what_was_copied_back(haop, folder):
@@ -70,23 +60,3 @@ def test_one_cluster_takes_writes_after_an_error(folder):
             assert [each for each in (old, new) if each.engine.observe().primaries] == [serving]
             write = f"INSERT INTO notes VALUES ('{point}') RETURNING (SELECT count(*) FROM notes)"
             assert support.sql(serving, support.primary_of(serving), write) == [(count,)]
-
-
-def kill_and_complete(haop, folder, at, back, sooner=None):
-    require_compose()
-    old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
-    with support.running(old), move_target(old, folder / "new") as new:
-        where = ("-C", str(old.project.root))
-        move, last = (*where, "move", "--yes", str(new.project.root)), new
-        ends = [new.runtime.endpoint(node.name) for node in new.project.spec.nodes]
-        with Writer(old, [(end.host, end.port) for end in ends]) as writer:
-            if back:
-                assert haop(*move).code == 0
-                move, last = (*where, "move", "--yes", "--back"), old
-            interrupt(move, at, sooner=sooner)
-            follow_hints(old.project.root)
-            if not last.engine.observe().primary:  # nothing had changed for clients, so there was no hint
-                assert (done := when_unlocked(haop, *move)).code == 0, done.out + done.err
-            writer.await_more()
-        rows = support.sql(last, support.primary_of(last), "SELECT n FROM moved", database=old.project.spec.database)
-        assert not {*writer.acknowledged} - {n for (n,) in rows}

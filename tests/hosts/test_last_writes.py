@@ -33,7 +33,6 @@ def _logs(shop):
     support.print_logs(Cluster.of(shop.project))
 
 
-@pytest.mark.ci
 def test_up_after_down_starts_the_last_primary_first(haop, shop):
     root, primary = str(shop.project.root), support.primary_of(shop)
     assert haop("-C", root, "down").code == 0
@@ -46,7 +45,6 @@ def test_up_after_down_starts_the_last_primary_first(haop, shop):
     assert support.primary_of(shop) == primary
 
 
-@pytest.mark.ci
 def test_after_down_the_standby_has_every_acknowledged_write(shop, monkeypatch):
     """The last primary does not start, so the standby is promoted."""
     primary, standby = support.primary_of(shop), support.standby_of(shop)

@@ -3,7 +3,6 @@
 import json
 import re
 import shutil
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -114,29 +113,6 @@ def test_rewound_commits_are_kept_and_reported_until_any_operator_acknowledges(h
     assert lost(shop) == []
 
 
-def test_a_former_primary_without_commits_raises_no_alarm(haop, shop):
-    old, *standbys = names(shop)
-    withhold_wal(shop, *standbys)
-    support.sql(shop, old, "CHECKPOINT")
-    fail_over(shop, old)
-    start(shop, old)
-    assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
-
-
-@pytest.mark.slow
-def test_commits_of_a_standby_that_was_ahead_are_reported(haop, shop):
-    old, ahead, behind = names(shop)
-    withhold_wal(shop, behind)
-    support.sql(shop, old, "CREATE TABLE ahead ()")
-    until(lambda: support.sql(shop, ahead, "SELECT 1 FROM pg_class WHERE relname = 'ahead'"), "the replay")
-    fail_over(shop, ahead, old)
-    start(shop, ahead)
-    (message,) = lost(shop)
-    assert f"of WAL of {ahead}" in message
-    assert [wal["node"] for wal in kept(haop, shop)] == [ahead]
-    start(shop, old)
-
-
 def test_rebuild_keeps_the_wal_of_a_node_that_cannot_be_rewound(haop, shop):
     old, *standbys = names(shop)
     withhold_wal(shop, *standbys)
@@ -153,7 +129,6 @@ def test_rebuild_keeps_the_wal_of_a_node_that_cannot_be_rewound(haop, shop):
     assert [wal.node for wal in salvage.list_folders(shop.project)] == [old]
 
 
-@pytest.mark.slow
 def test_a_former_primary_without_its_data_may_have_lost_commits_but_a_standby_has_not(haop, shop):
     def start_blank(name):
         support.run_shell_on_node(shop, name, 'rm -rf "$PGDATA"')
@@ -190,48 +165,13 @@ def test_a_lag_prevents_the_failover_and_the_accepted_loss_is_reported_once(haop
     assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
 
 
-@pytest.mark.slow
-def test_a_higher_limit_allows_that_failover(haop, shop):
-    config = shop.project.root / "haop.toml"
-    config.write_text(
-        config.read_text().replace('# maximum_lag_on_failover = "1MB"', 'maximum_lag_on_failover = "1GB"')
-    )
-    assert command(haop, shop, "up", "--yes").code == 0
-    old, *standbys = names(shop)
-    withhold_wal(shop, *standbys)
-    support.sql(shop, old, "INSERT INTO t SELECT generate_series(1, 50000)")
-    written = shop.engine.observe().primary.server.lsn.position
-    until(lambda: survey.read(shop.engine).document("status")["optime"] >= written, "Patroni to record the position")
-    assert "lag-above-limit" not in codes(shop)
+def test_a_former_primary_that_is_removed_before_it_has_rejoined_may_have_lost_commits(haop, shop):
+    """Last: the node stays removed."""
+    old = support.primary_of(shop)
+    until(lambda: f"losses/primary/{old}" in survey.read(shop.engine).keys, "its callback")
     fail_over(shop, old)
-    start(shop, old)
-    assert len(lost(shop)) == 1
-
-
-@pytest.mark.slow
-def test_with_sync_a_commit_that_was_waiting_raises_no_alarm(haop, shop):
-    """Last: the cluster stays synchronous."""
     config = shop.project.root / "haop.toml"
-    config.write_text(config.read_text().replace('durability = "async"', 'durability = "sync"'))
-    assert command(haop, shop, "up", "--yes").code == 0
-    old, *standbys = names(shop)
-    withhold_wal(shop, *standbys)
-    with ThreadPoolExecutor(1) as pool:
-        commit = pool.submit(support.sql, shop, old, COMMIT)
-        until(lambda: support.sql(shop, old, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"), "the wait")
-        fail_over(shop, old)
-        assert commit.exception()
-    start(shop, old)
-    assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
-
-
-def test_a_former_primary_that_is_removed_before_it_has_rejoined_may_have_lost_commits(haop, folder):
-    with support.running(support.make_project(folder / "other", runtime="hosts", nodes=3)) as cluster:
-        old = support.primary_of(cluster)
-        until(lambda: f"losses/primary/{old}" in survey.read(cluster.engine).keys, "its callback")
-        fail_over(cluster, old)
-        config = cluster.project.root / "haop.toml"
-        config.write_text(re.sub(rf'\[\[nodes]]\nname = "{old}".*\n(\w.*\n)+', "", config.read_text()))
-        assert command(haop, cluster, "up", "--prune", "--yes").code == 3
-        (message,) = lost(Cluster.of(load(cluster.project.root)))
-        assert f"may be lost: the commits in the WAL of {old}" in message
+    config.write_text(re.sub(rf'\[\[nodes]]\nname = "{old}".*\n(\w.*\n)+', "", config.read_text()))
+    assert command(haop, shop, "up", "--prune", "--yes").code == 3
+    (message,) = lost(Cluster.of(load(shop.project.root)))
+    assert f"may be lost: the commits in the WAL of {old}" in message

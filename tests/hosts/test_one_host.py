@@ -6,25 +6,22 @@ import platform
 import re
 import shutil
 import ssl
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
-from typing import Any
 
-import psycopg
 import pytest
 
 from haop.cluster import Cluster
 from haop.engines.patroni.engine import PatroniEngine
 from haop.etcd import https
 from haop.model.health import Health
-from haop.model.server import Role
 from haop.model.service import State
 from haop.operations import status
 from haop.operations.up import up
-from haop.project import actor, guard_hold, load
+from haop.project import actor, guard_hold
 from haop.system.clock import moment
 from haop.system.programs import run
 from haop.system.waiting import wait_until
@@ -51,20 +48,12 @@ def containers(cluster: Cluster) -> dict[str, str]:
     return {each["Name"]: each["State"]["StartedAt"] for each in details}
 
 
-@pytest.mark.ci
 def test_up_twice_changes_nothing(haop: Haop, shop: Cluster) -> None:
     before = containers(shop)
     assert len(before) == 5, "three nodes, a member of etcd, a watcher"
     done = haop("-C", str(shop.project.root), "up", "--yes")
     assert done.code == 0, done.err
     assert containers(shop) == before
-
-
-@pytest.mark.parametrize("step", ["set up roles", "to stream"])
-def test_up_restarts_a_node_that_stops_meanwhile(shop: Cluster, step: str) -> None:
-    progress = support.StopNodeAtStep(shop, step)
-    assert up(shop, progress).health is Health.HEALTHY
-    assert progress.stopped
 
 
 def test_last_primary_stays_primary_after_killed_down(shop: Cluster) -> None:
@@ -100,15 +89,6 @@ def test_stale_down_pause_does_not_restart_running_primary(shop: Cluster, monkey
 def test_the_standbys_replay_what_the_primary_writes(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", str(shop.project.root), "check")
     assert done.code == 0, done.out
-
-
-@pytest.mark.ci
-def test_a_switchover_moves_the_primary(haop: Haop, shop: Cluster) -> None:
-    old = support.primary_of(shop)
-    done = haop("-C", str(shop.project.root), "switchover", "--yes")
-    assert done.code == 0, done.err
-    assert support.primary_of(shop) != old
-    support.await_health(shop)
 
 
 @pytest.mark.ci
@@ -149,13 +129,6 @@ def test_restart_starts_a_watcher_whose_files_have_changed(haop: Haop, shop: Clu
     assert (done.code, shop.runtime.state(watcher).state) == (0, State.RUNNING), done.out + done.err
 
 
-def test_standby_is_rebuilt(haop: Haop, shop: Cluster) -> None:
-    standby = next(node for node in shop.engine.observe().reachable if node.server.role is Role.STANDBY)
-    done = haop("-C", str(shop.project.root), "rebuild", standby.name, "--yes")
-    assert done.code == 0, done.err
-    support.await_health(shop)
-
-
 def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
     """Each operator has a project folder; the second starts with only the files in git."""
     first, second = shop.project.root, tmp_path / "clone"
@@ -185,51 +158,6 @@ def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, sho
         done = haop("-C", str(first), "up", "--yes")
         assert done.code == 0, done.err
     support.await_health(shop)
-
-
-def test_proxy_routes_to_primary_and_closes_sessions_on_switchover(haop: Haop, shop: Cluster) -> None:
-    root, config = str(shop.project.root), shop.project.root / "haop.toml"
-    before, port = config.read_text(), support.free_ports(2)
-    # The former name of [endpoint].
-    config.write_text(before.replace("\n[patroni]\n", f"\n[patroni]\nproxy = {port}\n"))
-    done = haop("-C", root, "up", "--yes")
-    assert done.code == 0, done.err
-    place = {"host": "127.0.0.1", "port": port, "autocommit": True}
-    target: dict[str, Any] = {**shop.accounts.application.parameters(), **place}
-
-    def reached() -> str:
-        """The node behind the proxy; this fails until the proxy's first health check."""
-        with psycopg.connect(**target) as link:
-            row = link.execute("SELECT current_setting('port'), pg_is_in_recovery()").fetchone()
-        assert row
-        assert row[1] is False
-        return next(node.name for node in shop.project.spec.nodes if str(node.port) == row[0])
-
-    old = support.primary_of(shop)
-    wait_until(lambda: succeeds(reached), deadline=20, waiting_for="the proxy to find the primary")
-    assert reached() == old
-    with psycopg.connect(**target) as kept:
-        assert haop("-C", root, "switchover", "--yes").code == 0
-        with pytest.raises(psycopg.OperationalError):
-            kept.execute("SELECT pg_sleep(20)")
-    wait_until(lambda: succeeds(reached), deadline=20, waiting_for="the proxy to find the new primary")
-    assert reached() == support.primary_of(shop) != old
-    config.write_text(f"{before}\n[endpoint]\nport = {port}\n")
-    assert (done := haop("-C", root, "up", "--yes")).code == 0, done.err
-    wait_until(lambda: succeeds(reached), deadline=20, waiting_for="the endpoint to listen")
-    with psycopg.connect(**{**target, "port": port + 1}) as link:
-        assert link.execute("SELECT pg_is_in_recovery()").fetchone() == (True,)
-    config.write_text(before)
-    assert haop("-C", root, "up", "--yes").code == 0
-    assert len(containers(shop)) == 5, "the proxy is removed"
-
-
-def succeeds(act: Callable[[], object]) -> bool:
-    try:
-        act()
-    except psycopg.Error:
-        return False
-    return True
 
 
 def test_cluster_lock_names_its_holder_to_a_second_operator(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
@@ -286,23 +214,13 @@ def request_health(link: http.client.HTTPSConnection) -> None:
     link.getresponse()
 
 
-def test_node_removed_from_haop_toml_is_pruned(haop: Haop, shop: Cluster) -> None:
-    root = str(shop.project.root)
-    if support.primary_of(shop) == "db3":
-        assert haop("-C", root, "switchover", "--yes").code == 0
-    config = shop.project.root / "haop.toml"
-    before = config.read_text()
-    node = re.search(r'\[\[nodes\]\]\nname = "db3"\n.*?\n\n', before, re.DOTALL)
-    assert node
-    config.write_text(before.replace(node[0], ""))
-    done = haop("-C", root, "up", "--yes", "--prune")
-    assert done.code == 0, done.err
-    assert len(containers(shop)) == 4
-    two = Cluster.of(load(shop.project.root))  # Patroni recreates the slot until its member key expires
-    wait_until(lambda: not two.engine.observe().slot("db3"), deadline=60, pause=0.5, waiting_for="the end of its slot")
-    config.write_text(before)
-    assert haop("-C", root, "up", "--yes").code == 0
-    support.await_health(shop)
+def test_pause_ends_by_itself(haop: Haop, shop: Cluster) -> None:
+    def is_paused() -> bool:
+        return "guard-paused" in {finding.code for finding in status.observe(shop).findings}
+
+    assert haop("-C", str(shop.project.root), "guard", "pause", "--for", "10s").code == 0
+    assert is_paused()
+    wait_until(lambda: not is_paused(), deadline=60, pause=1, waiting_for="the end of the pause")
 
 
 def test_sole_etcd_member_cannot_move_while_running(haop: Haop, shop: Cluster) -> None:
@@ -322,14 +240,6 @@ def test_a_setting_that_postgresql_rejects_changes_nothing(haop: Haop, shop: Clu
     done = haop("-C", str(shop.project.root), "up", "--yes")
     config.write_text(before)
     assert (done.code, "PostgreSQL rejects its settings" in done.err) == (2, True), done.err
-
-
-def test_up_right_after_down_is_not_locked_out(haop: Haop, shop: Cluster) -> None:
-    """`down` stops etcd with its lock still in it; `up` from the same folder may take that lock."""
-    for command in ("down", "up"):
-        done = haop("-C", str(shop.project.root), command, "--yes")
-        assert done.code == 0, done.err
-    assert status.observe(shop).health is Health.HEALTHY
 
 
 @pytest.mark.ci

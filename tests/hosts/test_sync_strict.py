@@ -56,7 +56,6 @@ def test_the_archive_confirms_no_commit_also_after_a_switchover(haop, shop):
             haop("-C", root, "up")
 
 
-@pytest.mark.slow
 def test_the_slot_of_the_archive_keeps_only_the_wal_that_is_not_flushed_there(haop, shop):
     primary = support.primary_of(shop)
     take_backup(shop)

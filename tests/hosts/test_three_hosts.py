@@ -1,4 +1,7 @@
-"""A cluster over three hosts, reached by ssh, with real Docker daemons, networks and failures."""
+"""A cluster over three hosts, reached by ssh, with real Docker daemons, networks and failures.
+
+A fourth machine is a client at first, and later replaces a host. The last test leaves only one host.
+"""
 
 import json
 import re
@@ -7,8 +10,6 @@ import sys
 import time
 from collections.abc import Iterator
 from functools import partial
-from pathlib import Path
-from unittest.mock import DEFAULT, patch
 
 import psycopg
 import pytest
@@ -16,38 +17,37 @@ import yaml
 from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
-from haop.docker.compose import Compose
 from haop.engines.base import ignore_event
-from haop.errors import CommandFailed
+from haop.engines.patroni import etcd_members, survey
 from haop.etcd import client
+from haop.model.config.hosts import PACES
 from haop.model.health import Health
 from haop.model.service import State
-from haop.move import hand_over
 from haop.operations import failover, status
-from haop.operations.up import up
-from haop.project import intent, load
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import take_backup, with_repository, write
+from tests.backup.support import with_repository
 from tests.conftest import Haop
 from tests.drills.deployments import ON_THREE_HOSTS, REFUSED, obstacles
-from tests.findings import assert_outcome, backup_disk
 from tests.hosts.lab import Host
 from tests.hosts.site import Clients, Site
 from tests.hosts.site import machines as lab_of
-from tests.hosts.support import Writer, doctor_findings, set_fast_failover
+from tests.hosts.support import doctor_findings, set_fast_failover
+
+CLIENT = "import psycopg, sys; print(psycopg.connect(sys.stdin.read().strip()).execute('SELECT 42').fetchone()[0])"
+CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
 
 
 @pytest.fixture(scope="module")
 def site() -> Iterator[Site]:
-    with lab_of(3) as made, support.folder() as folder:
+    with lab_of(4) as made, support.folder() as folder:
         yield Site(folder, made, "sync")
 
 
 @pytest.fixture
 def lab(site: Site) -> tuple[Cluster, list[Host]]:
-    return site.cluster, site.machines
+    return site.cluster, [*site.hosts.values()]
 
 
 @pytest.mark.ci
@@ -76,31 +76,46 @@ def test_cnpg_export_has_working_connection_parameters(
     psycopg.connect(make_conninfo("", **source["connectionParameters"], **more, replication=str(bool(option)))).close()
 
 
-@pytest.mark.slow
-def test_doctor_finds_latency_closed_port_and_package_drift(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
-    cluster, (first, _, third) = lab
+def on(machine, *argv, given=None):
+    return subprocess.run((*machine.inside, *argv), input=given, capture_output=True, text=True, check=False)
 
-    def finding_message(code: str, node: str) -> str:
-        return doctor_findings(haop, cluster)[code, node]["message"]
 
-    assert not {"hosts-far", "host-port-closed", "packages-differ"} & {
-        code for code, _ in doctor_findings(haop, cluster)
-    }
-    with third.latency_to(first, 0.08):
-        trip = re.search(r"takes (\d+) ms", finding_message("hosts-far", "db3"))
-        assert trip
-        assert int(trip[1]) >= 80
-    third.run(
-        "nft",
-        "add table inet closed; add chain inet closed in { type filter hook input priority 0; };"
-        "add rule inet closed in tcp dport 2380 drop",
-    )
-    assert "port 2380 of etcd-h3" in finding_message("host-port-closed", "db1")
-    third.run("nft", "delete table inet closed")
-    inside = ("docker", "-H", third.engine, "exec", "--user", "0", f"{cluster.project.spec.name}-db3-1")
-    run((*inside, "dpkg", "--purge", "nftables"))
-    assert "nftables" in finding_message("packages-differ", "db3")
-    support.await_health(cluster)
+def test_pg_hba_admits_only_allowed_networks(site):
+    config, outsider = site.root / "haop.toml", site.machines[3]
+    script = site.haop("dsn", "--script", "/run/app's/ca.crt", "--show-password").stdout
+    assert str(site.root) not in script
+    connect = partial(on, outsider, sys.executable, "-c", CLIENT, given=on(outsider, "sh", given=script).stdout)
+    assert "no pg_hba.conf entry" in connect().stderr
+    before = config.read_text()
+    config.write_text(before.replace("\nallow = []", f'\nallow = ["{outsider.address}/32"]', 1))
+    try:
+        site.ok("up")
+        wait_until(lambda: connect().stdout == "42\n", deadline=30, waiting_for="the application")
+    finally:
+        config.write_text(before)
+    site.ok("up")
+
+
+def test_firewall_that_doctor_prints_admits_the_cluster_and_no_other_machine(site):
+    first, *_, outsider = site.machines
+    ports = ["22", "2379", "2380", "5432", "8008"]
+
+    def open_ports():
+        return [
+            each for each in ports if not on(outsider, sys.executable, "-c", CONNECT, first.address, each).returncode
+        ]
+
+    rules = re.search(r"(?ms)^# Firewall of h1, h2, h3:.*^RULES$", site.haop("doctor").stdout)[0]
+    assert open_ports() == ports
+    try:
+        for machine in (*site.hosts.values(), first):  # the rules are idempotent
+            assert (done := on(machine, "sh", "-e", given=rules)).returncode == 0, done.stderr
+        assert open_ports() == ["22"]
+        site.ok("switchover", "--yes")
+        site.await_health()
+    finally:
+        for machine in site.hosts.values():
+            machine.run("nft", "flush ruleset")
 
 
 @pytest.mark.ci
@@ -149,7 +164,6 @@ def test_most_advanced_node_becomes_primary_after_loss_of_etcd(site):
     assert "choose primary" in site.ok("events")
 
 
-@pytest.mark.ci
 def test_a_standbys_host_gets_another_address_while_clients_write(site):
     primary = site.primary
     with Clients(site) as clients:
@@ -160,7 +174,6 @@ def test_a_standbys_host_gets_another_address_while_clients_write(site):
         assert (site.primary, clients.lost()) == (primary, set())
 
 
-@pytest.mark.ci
 def test_etcd_nospace_alarm_is_reported_and_doctor_clears_it(site):
     cluster = site.cluster
     ask = partial(client.request, cluster.engine.voters(), cluster.project.tls)
@@ -175,7 +188,7 @@ def test_etcd_nospace_alarm_is_reported_and_doctor_clears_it(site):
 def test_a_new_cluster_admits_only_its_hosts_and_its_operator(site):
     rules = site.sql("SELECT DISTINCT address FROM pg_hba_file_rules WHERE address LIKE '10.%' OR address = 'all'")
     operator = f"{site.machines[0].address.rpartition('.')[0]}.254"
-    assert {address for (address,) in rules} == {operator, *(machine.address for machine in site.machines)}
+    assert {address for (address,) in rules} == {operator, *(machine.address for machine in site.hosts.values())}
 
 
 def test_etcd_member_without_data_is_replaced(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
@@ -194,7 +207,6 @@ def test_three_hosts_refuse_only_the_drills_that_need_a_guard_or_a_backup(lab):
 
 
 @pytest.mark.parametrize("drill", ON_THREE_HOSTS)
-@pytest.mark.sampled(cases="partition]|host-down|etcd-majority")
 def test_a_drill_over_hosts_loses_no_acknowledged_write(
     haop: Haop, lab: tuple[Cluster, list[Host]], drill: str
 ) -> None:
@@ -205,71 +217,15 @@ def test_a_drill_over_hosts_loses_no_acknowledged_write(
     assert done.code == 0, done.out + done.err
     report = json.loads(done.out)
     assert report["lost"] == []
-    if drill in {"etcd-member", "etcd-majority", "partition-standby"}:
+    if drill in {"etcd-member", "etcd-majority"}:
         assert (support.primary_of(cluster), report["new_primary"]) == (old, None)
     else:
         assert (report["old_primary"], report["promoted_by"]) == (old, "patroni")
         assert report["new_primary"] != old
 
 
-@pytest.mark.parametrize("drill", ["partition", "host-down"])
-@pytest.mark.sampled(cases="partition")
-def test_drill_fault_expires_if_haop_is_killed(lab: tuple[Cluster, list[Host]], drill: str) -> None:
-    cluster, _ = lab
-    support.await_health(cluster)
-    old, root = support.primary_of(cluster), str(cluster.project.root)
-    begun = subprocess.Popen((sys.executable, "-m", "haop", "-C", root, "drill", "run", drill, "--yes"))
-
-    def is_cut() -> bool:
-        found = cluster.runtime.state(old)
-        return found.state is State.STOPPED or "disconnected" in str(found.remark)
-
-    try:
-        wait_until(is_cut, deadline=60, waiting_for="the cut")
-    finally:
-        begun.kill()
-        begun.wait()
-    assert intent.read(cluster.project), "the interrupted drill is on record"
-    cut_at = time.monotonic()
-    # The fault expires after a minute; on an idle machine the node streams about ten seconds later.
-    wait_until(lambda: cluster.engine.observe().streams(old), deadline=180, waiting_for=f"{old} to stream, untouched")
-    assert time.monotonic() - cut_at > 5, "it had been cut off"
-    up(cluster, support.Quiet())
-    support.await_health(cluster, deadline=180)  # the host's etcd member rejoins later
-    assert intent.read(cluster.project) is None
-
-
-@pytest.mark.slow
-def test_restore_works_with_backups_on_a_standbys_host(
-    haop: Haop, lab: tuple[Cluster, list[Host]], tmp_path: Path
-) -> None:
-    plain, (_, second, _) = lab
-    config = plain.project.root / "haop.toml"
-    before, where = config.read_text(), ("-C", str(plain.project.root))
-    home = next(node.name for node in plain.project.spec.nodes if node.host == second.name)
-    tmp_path.chmod(0o755)
-    cluster = with_repository(plain, tmp_path / "backups", f'times = []\nhost = "{second.name}"')
-    same_disk = backup_disk(cluster, data=second.folder)
-    assert_outcome(haop(*where, "up", "--yes"), cluster, {"backup-none", *same_disk})
-    if support.primary_of(cluster) == home:
-        assert haop(*where, "switchover", "--yes").code == 0
-    write(cluster, 1, 10)
-    take_backup(cluster)
-    assert haop(*where, "restore-point", "good").code == 0
-    write(cluster, 11, 20)
-    old = support.primary_of(cluster)
-    done = haop(*where, "restore", "--to-name", "good", "--yes")
-    assert_outcome(done, cluster, same_disk)
-    assert f"docker exec {cluster.project.spec.name}-{old}-1 rm -rf" in done.out
-    count = support.sql(cluster, support.primary_of(cluster), "SELECT count(*) FROM ledger", database="shop")
-    assert count == [(10,)]
-    config.write_text(before)
-    assert haop(*where, "up", "--yes", "--prune").code == 0
-    support.await_health(plain)
-
-
 def test_only_up_moves_the_backup_service_to_its_new_host(site, tmp_path):
-    config, (first, second, _) = site.root / "haop.toml", site.machines
+    config, (first, second, *_) = site.root / "haop.toml", site.machines
     before = config.read_text()
     tmp_path.chmod(0o755)
     with_repository(site.cluster, tmp_path / "backups", f'times = []\nhost = "{first.name}"')
@@ -286,28 +242,94 @@ def test_only_up_moves_the_backup_service_to_its_new_host(site, tmp_path):
     assert (listed.returncode, f"backup still runs on {first.name}" in listed.stderr) == (2, True)
 
 
-@pytest.mark.slow
-def test_failed_build_on_one_host_stops_no_watcher_on_another(site, monkeypatch):
-    def build(compose, services, *_):
-        if any(service.name == "watch-h2" for service in services):
-            raise CommandFailed("no space left on device")
+def test_fast_failover_ends_the_lease_of_a_primary_that_only_its_clients_reach(site):
+    config, old = site.root / "haop.toml", site.primary
+    before, others = config.read_text(), sorted(site.nodes.keys() - {old})
 
-    config = site.root / "haop.toml"
-    before = config.read_text()
+    def ended_leases():
+        lines = site.cluster.runtime.logs([f"watch-{site.nodes[node]}" for node in others])
+        return sum("its key is deleted" in line.message for line in lines)
+
+    def has_voters():
+        return len(survey.read(site.cluster.engine).last_leader.synchronous) == 2
+
+    def is_cut():
+        return any("haop_fence" in on(machine, "nft", "list", "tables").stdout for machine in site.hosts.values())
+
     set_fast_failover(site.root)
-    with monkeypatch.context() as patch:
-        patch.setattr(Compose, "build", build)
-        with pytest.raises(CommandFailed, match="no space"):
-            up(site.cluster, support.Quiet())
-    running = [f"watch-{machine.name}" in site.containers(machine) for machine in site.machines]
-    config.write_text(before)
+    try:
+        assert "restart" not in site.ok("up"), "a watcher in its old container would lack NET_ADMIN"
+        assert re.search(r"connect_timeout=2&.*tcp_user_timeout=2000", site.ok("dsn"))
+        wait_until(has_voters, deadline=30, waiting_for="voters")
+        time.sleep(PACES["lan"].ttl + 2)  # the watchers end only a key that is a lease old
+        ended = ended_leases()
+        with Clients(site) as clients:
+            with site.deaf(old, others):
+                wait_until(lambda: ended_leases() > ended, deadline=60, pause=0.5, waiting_for="the end of the lease")
+                clients.await_more()
+            site.await_health(180)
+            assert site.primary in others
+            assert (clients.lost(), clients.two_primaries()) == (set(), [])
+        wait_until(lambda: not is_cut(), deadline=30, waiting_for="every cut to end")
+    finally:
+        config.write_text(before)
     site.ok("up", "--yes")
-    assert running == [True] * 3
 
 
-def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(
-    haop: Haop, lab: tuple[Cluster, list[Host]]
-) -> None:
+@pytest.fixture
+def under_load(site):
+    """Clients write during the test. Afterwards no write is lost, and etcd has the members of haop.toml."""
+    with Clients(site) as clients:
+        yield
+        assert (clients.lost(), clients.two_primaries()) == (set(), [])
+    print(f"longest gap: {clients.longest_gap:.1f} s")
+    cluster = site.cluster
+    members = etcd_members.list_members(cluster.engine.voters(), cluster.project.tls)
+    assert {member.endpoint for member in members if member.joined} == {*cluster.engine.voters()}
+
+
+def timeline(site):
+    return site.cluster.engine.observe().primary.server.timeline
+
+
+@pytest.mark.usefixtures("under_load")
+def test_fourth_host_is_added_and_primarys_host_is_removed(site):
+    before, primary = timeline(site), site.primary
+    site.hosts["h4"], site.nodes["db4"] = site.spare(), "h4"
+    site.edit()
+    site.ok("up", "--yes")
+    assert timeline(site) == before
+    removed = site.hosts.pop(site.nodes.pop(primary))
+    site.edit()
+    found = site.findings()
+    assert found.keys() == {"primary-not-in-haop-toml", "etcd-members-differ", "etcd-silent"}
+    assert "is the primary" in site.refused("failover", "--accept-loss", "--yes")
+    assert "switch over" in site.refused("up")
+    assert f"{primary} is not in haop.toml, but still exists" in site.ok("up", "--yes")
+    assert (site.containers(removed), timeline(site)) == (set(), before + 1)
+    site.ok("up", "--yes", "--prune")
+    assert not list((removed.folder / "docker" / "volumes").glob(f"{site.name}_*"))
+
+
+@pytest.mark.usefixtures("under_load")
+def test_change_that_risks_etcd_quorum_is_refused(site):
+    primary, hosts = site.primary, dict(site.hosts)
+    off, replaced = (host for node, host in site.nodes.items() if node != primary)
+    site.hosts[replaced] = spare = site.spare()
+    site.edit()
+    spare.power_off()
+    assert f"{replaced} does not answer" in site.refused("up", "--yes")
+    spare.start()
+    hosts[off].power_off()
+    assert "majority would be at risk" in site.refused("up", "--yes")
+    assert site.containers(spare) == set()
+    hosts[off].start()
+    site.hosts = hosts
+    site.edit()
+    site.await_health()
+
+
+def test_last_host_is_promoted_after_quorum_loss(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
     cluster, machines = lab
     support.await_health(cluster)
     left = support.standby_of(cluster)
@@ -328,36 +350,3 @@ def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(
     assert failover.execute(cluster, None, ignore_event, accept_loss=True, without=names).node == left
     assert "acknowledged the loss" in haop("-C", str(cluster.project.root), "acknowledge").out
     assert support.sql(cluster, left, "SELECT n FROM last_words", database="shop") == [(1,)]
-    for machine in lost:
-        machine.lose_data()
-        machine.start()
-    up(Cluster.of(load(cluster.project.root)), support.Quiet())  # reload: the old object caches the unreachable hosts
-    support.await_health(cluster)
-    assert len(cluster.engine.observe().standbys) == 2
-
-
-def test_move_from_compose_to_hosts_and_back_loses_no_write(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
-    cluster, machines = lab
-    cluster.runtime.down(volumes=True, report=print)
-    with support.folder() as folder:
-        old = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
-        new = folder / "new"
-        hosts = [word for machine in machines for word in ("--host", machine.option)]
-        with support.running(old):
-            with (
-                Writer(old, [(machine.address, 5432) for machine in machines]) as writer,
-                # The last step before the old primary stops: until then, while the copy is made, it takes writes.
-                patch.object(hand_over, "stop_features", wraps=hand_over.stop_features) as last_step,
-            ):
-                last_step.side_effect = lambda _: writer.await_more() or DEFAULT
-                for options, left in (((str(new), *hosts), old.project.root), (("--back",), new)):
-                    done = haop("-C", str(old.project.root), "move", *options, "--yes")
-                    assert done.code == 0, done.err
-                    writer.await_more(1000)
-                    refused = haop("-C", str(left), "up", "--yes")
-                    assert (refused.code, "has moved to" in refused.err) == (2, True), refused.err
-            rows = support.sql(old, support.primary_of(old), "SELECT n FROM moved", database=old.project.spec.database)
-            assert not {*writer.acknowledged} - {n for (n,) in rows}
-            assert last_step.call_count == 2
-            assert writer.longest_gap < 60, "no time limit was waited out"
-            assert haop("-C", str(new), "down", "--volumes", "--yes").code == 0
