@@ -31,8 +31,8 @@ FINDINGS = [
 ]
 
 
-def firing(folder, changes, *minutes):
-    """For each minute, the alerts that fire, as pairs of name and node."""
+def firing(folder, changes, *minutes, every="4m"):
+    """For each minute, the alerts that fire, as pairs of name and node. The rules are evaluated `every` so often."""
     if not (tool := shutil.which("promtool")):
         (pytest.fail if "promtool" in REQUIRED else pytest.skip)("promtool is not on this machine")
     series = [
@@ -43,7 +43,9 @@ def firing(folder, changes, *minutes):
     queries = [{"expr": 'ALERTS{alertstate="firing"} or vector(1)', "eval_time": f"{at}m"} for at in minutes]
     test = {"interval": "1m", "input_series": series, "promql_expr_test": queries}
     (folder / "rules.yml").write_text(alerts.rules())
-    (folder / "test.yml").write_text(yaml.safe_dump({"rule_files": ["rules.yml"], "tests": [test]}))
+    (folder / "test.yml").write_text(
+        yaml.safe_dump({"rule_files": ["rules.yml"], "evaluation_interval": every, "tests": [test]})
+    )
     done = subprocess.run((tool, "test", "rules", folder / "test.yml"), capture_output=True, text=True, check=False)
     results = re.findall(r"got: ?(.*)", done.stdout + done.stderr)
     assert len(results) == len(minutes), done.stdout + done.stderr
@@ -77,7 +79,7 @@ def test_rules_without_findings_fire_and_resolve(tmp_path):
         "haop_last_failover_timestamp_seconds": "-9999x10 660x60",
     }
     raised = {("HaopGuardAbsent", None), ("HaopAlertTest", None), ("HaopFailoverHappened", None)}
-    assert firing(tmp_path, series, 5, 14, 30) == [set(), raised, set()]
+    assert firing(tmp_path, series, 5, 14, 30, every="1m") == [set(), raised, set()]
 
 
 @pytest.mark.parametrize("name", ALERTS)

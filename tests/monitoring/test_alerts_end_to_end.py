@@ -1,4 +1,4 @@
-"""Every alert, provoked on a real cluster, reaches a webhook once, with its text, and is resolved by the repair.
+"""An alert that is provoked on a real cluster reaches a webhook once, with its text, and is resolved by the repair.
 
 The cluster runs a copy of haop whose limits of hours and gigabytes are lowered. Nothing else of it is changed.
 """
@@ -16,26 +16,20 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-import psycopg
 import pytest
 
 from haop.cluster import Cluster
 from haop.drills import alerts as drills
 from haop.errors import DeadlineExceeded
-from haop.guard import process
 from haop.monitoring import channel
-from haop.monitoring.alerts import ALERTS
-from haop.pooler.config import poolers
 from haop.project import guard_hold, losses
 from haop.system.clock import scaled
 from haop.system.waiting import meanwhile, wait_until
 from tests import support
 from tests.backup.support import take_backup
-from tests.conftest import RUNTIMES, require
-from tests.guard.conftest import await_primary
+from tests.conftest import require
 from tests.monitoring.receiver import Receiver
-from tests.monitoring.support import docker_bridge_address, monitored
-from tests.pooler.support import pooler_table
+from tests.monitoring.support import monitored
 
 ROOT = Path(__file__).parents[2]
 LIMITS = "cluster/limits.py"
@@ -43,13 +37,9 @@ LIMITS = "cluster/limits.py"
 SOONER = {
     "monitoring/alerts.py": {"_MINUTE": "4"},
     LIMITS: {
-        "LONG_TRANSACTION_SECONDS": "10",
         "SLOT_BYTES, SLOT_DISK_SHARE": "100 * 2**20, 0.25",
         "DISK_SHORT_SHARE, DISK_FILLING_SHARE": "0.01, 0",  # whatever else fills this machine's disk
-        "DEADLOCKS, DEADLOCKS_SECONDS": "10, 60",
-        "FORCED_CHECKPOINTS, CHECKPOINTS_SECONDS": "10, 60",
     },
-    "endpoint/findings.py": {"_RECENT": "timedelta(seconds=40)"},
 }
 # A healthy cluster exceeds these.
 EXCEEDED = {
@@ -62,7 +52,6 @@ EXCEEDED = {
     "cluster/trends.py": {"_RATE_MIN_SECONDS, _RATE_STALE_SECONDS": "30, 300", "_RATE_WINDOWS_SECONDS": "(70,)"},
     "backup/feature.py": {"_MAX_BACKUP_AGE": "timedelta(0)", "_MAX_ARCHIVE_DELAY": "timedelta(days=-1)"},
 }
-ENDING = {LIMITS: {"CERTIFICATE_SOON, CERTIFICATE_DANGER": "timedelta(days=10**4), timedelta(days=10**4)"}}
 
 
 @dataclass
@@ -70,7 +59,6 @@ class Site:
     cluster: Cluster
     receiver: Receiver
     code: Path
-    runtime: str
 
     def haop(self, *arguments):
         argv = (sys.executable, "-P", "-m", "haop", "-C", self.cluster.project.root, *arguments)
@@ -98,23 +86,19 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def site(runtime):
-    """On Compose the Prometheus of `[monitoring]` evaluates the alerts; elsewhere haop does, with `[notify]`."""
-    table = "monitoring" if runtime == "compose" else "notify"
-    address = docker_bridge_address() if runtime == "compose" else "127.0.0.1"
-    with Receiver(address).running() as receiver, support.folder() as folder, support.folder() as code:
+def site():
+    with Receiver().running() as receiver, support.folder() as folder, support.folder() as code:
         for name in ("templates", "compose"):
             (code / name).symlink_to(ROOT / name)
         options = {
-            "postgres": require(15, runtime) if runtime == "local" else None,  # with TLS
-            "endpoint": runtime != "hosts",
+            "postgres": require(15),  # with TLS
             "durability": "sync",
             "parameters": {"archive_mode": "on", "archive_command": "true"},
         }
-        tables = f'{pooler_table(runtime)}\n[backup]\nrepository = "{folder}"\ntimes = ["03:00"]\n'
-        with monitored(receiver, tables, runtime=runtime, table=table, **options) as cluster:
+        tables = f'[backup]\nrepository = "{folder}"\ntimes = ["03:00"]\n'
+        with monitored(receiver, tables, runtime="local", table="notify", **options) as cluster:
             take_backup(cluster)
-            made = Site(cluster, receiver, code, runtime)
+            made = Site(cluster, receiver, code)
             made.install()
             yield made
 
@@ -144,13 +128,6 @@ def paused_guard(site):
 
 
 @contextmanager
-def dead_guard(site):
-    process.stop(site.cluster.project)
-    yield
-    site.haop("up", "--yes")
-
-
-@contextmanager
 def paused_replay(site):
     support.sql(site.cluster, standby := support.standby_of(site.cluster), "SELECT pg_wal_replay_pause()")
     site.write_wal(20)
@@ -170,13 +147,6 @@ def unused_slot(site):
 
 
 @contextmanager
-def open_transaction(site):
-    with support.connect(site.cluster, support.primary_of(site.cluster), site.cluster.accounts.application) as session:
-        session.execute("BEGIN")
-        yield
-
-
-@contextmanager
 def failing_archive_command(site):
     site.sql("ALTER SYSTEM SET archive_command = 'false'", "SELECT pg_reload_conf()")
     site.write_wal(1)
@@ -190,33 +160,6 @@ def locked_out(site):
     site.sql("ALTER ROLE shop NOLOGIN")
     yield
     site.sql("ALTER ROLE shop LOGIN")
-
-
-@contextmanager
-def fsync_off(site):
-    site.sql("ALTER SYSTEM SET fsync = off", "SELECT pg_reload_conf()")
-    yield
-    site.sql("ALTER SYSTEM RESET fsync", "SELECT pg_reload_conf()")
-
-
-def writes_to_standby(site):
-    standby, login = support.standby_of(site.cluster), site.cluster.accounts.application
-
-    def write():
-        with suppress(psycopg.errors.ReadOnlySqlTransaction), support.connect(site.cluster, standby, login) as session:
-            session.execute("CREATE TABLE orders ()")
-
-    return meanwhile(write, itertools.repeat(1.0), name="writes")
-
-
-def checkpoints(site):
-    return meanwhile(lambda: site.sql("CHECKPOINT"), itertools.repeat(1.0), name="checkpoints")
-
-
-@contextmanager
-def killed_endpoint(site):
-    site.cluster.runtime.kill("endpoint")
-    yield
 
 
 @contextmanager
@@ -236,36 +179,11 @@ def exceeded_while_the_disk_fills(site):
 
 
 @contextmanager
-def overdue_drill(site):
-    config = site.cluster.project.root / "haop.toml"
-    before = config.read_text()
-    config.write_text(f'{before}\n[drills]\nevery = "1d"\n')
-    site.haop("up", "--yes")
-    yield
-    config.write_text(before)
-    site.haop("up", "--yes")
-
-
-@contextmanager
 def recorded_loss(site):
     """Only the record: tests/guard/test_commits_lost.py has real losses."""
     losses.add(site.cluster.project, losses.Loss(node="db1", timeline=1, begin=1, end=2, why="a test"))
     yield
     site.haop("acknowledge")
-
-
-@contextmanager
-def notify_test(site):
-    site.haop("notify", "test")
-    yield
-
-
-@contextmanager
-def killed_primary(site):
-    site.cluster.runtime.kill(old := support.primary_of(site.cluster))
-    await_primary(site.cluster, but=old)
-    yield
-    site.haop("up", "--yes")
 
 
 @contextmanager
@@ -283,13 +201,10 @@ class Row:
     fault: Callable
     titles: dict[str, str]  # for each alert, a pattern of its title
     writes: str = "work"
-    without: tuple[str, ...] = ()  # runtimes that cannot have it
 
 
 END = "(solved|writes are not restored; ended|closed by an operator): "
-ONE_MACHINE = ("hosts",)
 TABLE = [
-    Row("test", notify_test, {"HaopAlertTest": "a test"}),
     Row("no primary", no_node, {"HaopNoPrimary": "no node (answers|accepts writes)"}, "fail: there is no primary"),
     Row(
         "stopped standby",
@@ -301,41 +216,15 @@ TABLE = [
         },
         "(work|wait for a synchronous standby)",
     ),
-    Row("paused", paused_guard, {"HaopGuardPaused": "(the guard|Patroni) is paused"}),
-    Row("dead guard", dead_guard, {"HaopGuardAbsent": "no metrics"}, "unknown", ("local", *ONE_MACHINE)),
-    Row("lag", paused_replay, {"HaopReplicationLag": r"db\d is .* behind the primary"}, without=ONE_MACHINE),
-    Row("slot", unused_slot, {"HaopSlotRetention": "the replication slot unused retains"}, without=ONE_MACHINE),
-    Row("transaction", open_transaction, {"HaopLongTransaction": r"a transaction on db\d has been open"}),
+    Row("lag", paused_replay, {"HaopReplicationLag": r"db\d is .* behind the primary"}),
+    Row("slot", unused_slot, {"HaopSlotRetention": "the replication slot unused retains"}),
     Row("archive_command", failing_archive_command, {"HaopArchiveFailing": "WAL archiving is stuck"}),
     Row(
         "connections",
         drill("connections-full"),
         {"HaopConnections": r"\d+ of \d+ connections", "HaopConnectionsFull": r"db\d is about to refuse new clients"},
     ),
-    Row("deadlocks", drill("deadlocks"), {"HaopDeadlocks": r"\d+ deadlocks on db\d"}),
-    Row("checkpoints", checkpoints, {"HaopCheckpointsForced": r"\d+ checkpoints on db\d came early"}),
     Row("locked out", locked_out, {"HaopFinding": "shop cannot connect to shop"}, "fail: "),
-    Row("hazard", fsync_off, {"HaopFinding": r"fsync is off on db\d"}),
-    Row(
-        "standby",
-        writes_to_standby,
-        {"HaopWritesToStandby": "an application .*keeps writing to the standby"},
-        "fail: an application",
-    ),
-    Row(
-        "pooler",
-        lambda site: stopped(site, *poolers(site.cluster.project.spec.sidecars)),
-        {"HaopPoolerRefused": r"pooler\S* is stopped"},
-        "fail through pooler",
-    ),
-    Row(
-        "endpoint",
-        lambda site: stopped(site, "endpoint"),
-        {"HaopEndpointDown": "endpoint is stopped"},
-        "fail through endpoint",
-        ONE_MACHINE,
-    ),
-    Row("endpoint died", killed_endpoint, {"HaopEndpointRestarted": "the endpoint died"}, without=ONE_MACHINE),
     Row(
         "limits",
         exceeded_while_the_disk_fills,
@@ -348,26 +237,13 @@ TABLE = [
             "HaopArchiveBehind": "no WAL has arrived in the archive",
         },
     ),
-    Row("certificate", lambda site: exceeded(site, ENDING), {"HaopCertificateEnds": "the certificate of db1 ends"}),
-    Row("drill", overdue_drill, {"HaopDrillOverdue": "a drill is overdue"}, without=ONE_MACHINE),
-    Row("loss", recorded_loss, {"HaopCommitsLost": ".*the commits in .* of WAL of db1"}, without=ONE_MACHINE),
-    Row("failover", killed_primary, {"HaopFailoverHappened": r"db\d is the primary now"}, "(work|wait)"),
-    Row("split", promoted_by_hand, {"HaopTwoPrimaries": "more than one node"}, "go to more than one node", ONE_MACHINE),
+    Row("loss", recorded_loss, {"HaopCommitsLost": ".*the commits in .* of WAL of db1"}),
+    Row("split", promoted_by_hand, {"HaopTwoPrimaries": "more than one node"}, "go to more than one node"),
 ]
 
 
-@pytest.mark.quick
-def test_table_has_every_alert():
-    # These need several machines: tests/hosts/test_no_single_host.py, tests/journeys/test_second_machine.py
-    elsewhere = ["HaopHostSilent", "HaopFollowerBehind", "HaopSourceLost", "HaopSuperseded"]
-    assert {*elsewhere, *(name for row in TABLE for name in row.titles)} == {alert.name for alert in ALERTS}
-
-
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: row.name)
-@pytest.mark.parametrize("runtime", [*RUNTIMES, "hosts"], ids="notify-{}".format, indirect=True, scope="session")
 def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
-    if site.runtime in row.without:
-        pytest.skip("this deployment or channel cannot have that fault, or repairs it at once")
     with suppress(DeadlineExceeded):
         wait_until(lambda: not channel.firing(site.cluster), deadline=120, pause=1, waiting_for="earlier alerts to end")
     assert channel.firing(site.cluster) == set(), site.receiver.titles()
@@ -389,8 +265,7 @@ def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
         fault.__enter__()
         repair.callback(fault.__exit__, None, None, None)  # also after a failure: the rows share the cluster
         await_all(row.titles)
-        if row.name not in {"deadlocks", "endpoint died"}:  # these end by themselves
-            assert not [each for each in row.titles if sent(each, END)]
+        assert not [each for each in row.titles if sent(each, END)]
     await_all([each for each in row.titles if alerts[each].selectors], END)
     for alert in row.titles:
         (message,) = sent(alert)

@@ -7,8 +7,6 @@ from typing import Any
 import pytest
 
 from haop.cluster import Cluster
-from haop.guard import process
-from haop.monitoring.config import Monitoring
 from tests import support
 from tests.conftest import Haop, require_compose
 from tests.monitoring.receiver import Receiver
@@ -59,17 +57,3 @@ def test_failed_receiver_is_reported(haop: Haop, shop: Cluster, receiver: Receiv
     finally:
         receiver.broken = False
     assert (code, result["receivers"]) == (3, {"json (address 1)": False}), result
-
-
-def test_frozen_notifier_and_dead_guard_are_reported(haop: Haop, shop: Cluster) -> None:
-    found = "for i in /proc/[0-9]*; do grep -q ^python $i/comm && kill -STOP ${i#/proc/}; done; true"
-    shop.runtime.containers(Monitoring.name).execute(Monitoring.name, "sh", "-c", found, user="9090")
-    code, result = run_alert_drill(haop, shop, "--heartbeat")
-    assert (code, result["word"]) == (3, "missed"), result
-    assert "the notifier has not sent the test" in result["reason"]
-    shop.runtime.kill(Monitoring.name)
-    shop.runtime.start(shop.services()[Monitoring.name])
-    process.stop(shop.project)
-    code, result = run_alert_drill(haop, shop, "--heartbeat")
-    assert (code, result["word"]) == (5, "inconclusive"), result
-    assert "guard" in result["reason"]

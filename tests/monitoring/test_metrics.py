@@ -11,7 +11,6 @@ from contextlib import closing, contextmanager, suppress
 from unittest.mock import patch
 
 import psycopg
-import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from haop.cluster import Cluster
@@ -67,8 +66,7 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
     return found
 
 
-@pytest.mark.runtimes("local", "compose", core="local")
-@both_majors
+@both_majors  # other statistics views
 def test_scrape_has_every_metric_and_is_cheap(runtime: str, major: int) -> None:
     with cluster_with_all_metrics(runtime, major) as shop:
         assert_every_metric_has_a_series(shop)

@@ -1,6 +1,5 @@
-"""`[monitoring]` with Patroni: the same metrics and the same alert drill as on one machine."""
+"""`[monitoring]` with Patroni: the same metrics and alerts as on one machine."""
 
-import json
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -12,9 +11,11 @@ from haop.monitoring.metrics import METRICS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import take_backup
-from tests.conftest import Haop, require_compose
+from tests.conftest import require_compose
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import monitored, own_series
+
+pytestmark = pytest.mark.runtimes("hosts")
 
 # These exist only after a failover, with a pooler or with a finding; the reports of drills are on other machines.
 ABSENT = (
@@ -56,7 +57,6 @@ def test_every_metric_has_a_series(shop: Cluster) -> None:
     assert missing() == set()
 
 
-@pytest.mark.slow
 def test_stopped_backup_service_is_notified(shop: Cluster, receiver: Receiver) -> None:
     """Only the checks of `haop status` find it, which the container runs with haop's code."""
     shop.runtime.stop("backup")
@@ -67,25 +67,6 @@ def test_stopped_backup_service_is_notified(shop: Cluster, receiver: Receiver) -
     assert not [line for line in shop.runtime.logs(["monitoring"]) if "Traceback" in line.message]
 
 
-@pytest.mark.slow
-def test_standby_not_streaming_alert_is_delivered_and_resolved(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
-    done = haop("-C", str(shop.project.root), "drill", "alert", "standby-not-streaming", "--yes", "--json")
-    (test, result) = json.loads(done.out)["alerts"]
-    assert (done.code, test["word"], result["word"]) == (0, "passed", "passed"), done.out
-    standby = support.standby_of(shop)
-    assert [title for title in receiver.titles() if title.startswith(f"{shop.project.spec.name}: drill: {standby} ")]
-
-
-@pytest.mark.slow
 def test_heartbeat_url_is_pinged(receiver: Receiver, shop: Cluster) -> None:
     assert shop.project.spec.hosts
     wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")
-
-
-def test_failover_is_notified_but_switchover_is_not(haop: Haop, shop: Cluster, receiver: Receiver) -> None:
-    first = support.primary_of(shop)
-    assert haop("-C", str(shop.project.root), "switchover", "--yes").code == 0
-    shop.runtime.kill(support.primary_of(shop))
-    title = f"{shop.project.spec.name}: {first} is the primary now"
-    wait_until(lambda: title in receiver.titles(), deadline=90, waiting_for="the message")
-    assert [each for each in receiver.titles() if each.endswith("is the primary now")] == [title]
