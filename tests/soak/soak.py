@@ -17,7 +17,6 @@ from haop.errors import DeadlineExceeded, HaopError
 from haop.model.lsn import Lsn
 from haop.system.waiting import wait_until
 from tests import checkout, support
-from tests.conftest import SOAK
 from tests.soak import invariants
 from tests.soak.client import BULK_ROWS
 from tests.soak.histories import BATCH, History, drawn, named, shorter
@@ -27,7 +26,7 @@ from tests.soak.stage import Stage
 
 RESULTS = Path(os.environ.get("HAOP_SOAK_RESULTS", "soak.jsonl"))
 _WANTED = os.environ.get("HAOP_SOAK_HISTORY", "")
-_SHRINKS = int(os.environ.get("HAOP_SOAK_SHRINKS", "6" if SOAK and not _WANTED else "0"))
+_SHRINKS = int(os.environ.get("HAOP_SOAK_SHRINKS", "0" if _WANTED else "6"))
 
 Place = Callable[[History, Path], AbstractContextManager[Stage]]  # starts a history's cluster in a folder
 
@@ -71,24 +70,24 @@ class Outcome:
         )
 
 
-def wanted(*, hosts: bool, otherwise: str = "") -> list[History]:
-    """The histories of `HAOP_SOAK_HISTORY`; in `make soak` those after the last result; else those of `otherwise`."""
-    if _WANTED or not SOAK:
-        return named(_WANTED or otherwise, hosts=hosts)
+def wanted(*, hosts: bool) -> list[History]:
+    """The histories of `HAOP_SOAK_HISTORY`, or else those after the last result."""
+    if _WANTED:
+        return named(_WANTED, hosts=hosts)
     first = 1 + max((line["seed"] for line in _lines(RESULTS) if (line["runtime"] == "hosts") == hosts), default=0)
     count = int(os.environ.get("HAOP_SOAK_HISTORIES", BATCH))
     return [drawn(seed, hosts=hosts) for seed in range(first, first + count)]
 
 
-def check(history: History, place: Place) -> None:
-    """Run a history and record its result; fail the test unless it held."""
+def check(history: History, place: Place, *, is_search: bool) -> None:
+    """Run a history, and fail the test unless it held. A search records the result, and shrinks a failure."""
     outcome = _run(history, place)
-    if SOAK:
+    if is_search:
         with RESULTS.open("a") as file:
             file.write(outcome.line() + "\n")
     if outcome.problems:
-        least = _shrunk(outcome, place)
-        repeat = f"{outcome.verdict}; HAOP_SOAK=1 HAOP_SOAK_HISTORY={least.history.name} repeats it:"
+        least = _shrunk(outcome, place) if is_search else outcome
+        repeat = f"{outcome.verdict}; HAOP_SOAK_HISTORY={least.history.name} repeats it:"
         pytest.fail("\n".join([repeat, *least.events, *(each.message for each in least.problems)]), pytrace=False)
 
 

@@ -10,7 +10,7 @@ from tests.hosts.site import machines
 from tests.soak import hosts, soak
 from tests.soak.histories import History
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(4000)]
+pytestmark = [pytest.mark.soak, pytest.mark.runtimes("hosts"), pytest.mark.timeout(4000)]
 
 
 @pytest.fixture(scope="module")
@@ -19,6 +19,6 @@ def lab() -> Iterator[list[Host]]:
         yield made
 
 
-@pytest.mark.parametrize("history", soak.wanted(hosts=True, otherwise="1"), ids=lambda history: history.name)
+@pytest.mark.parametrize("history", soak.wanted(hosts=True), ids=lambda history: history.name)
 def test_random_history_over_hosts_keeps_all_invariants(lab: list[Host], history: History) -> None:
-    soak.check(history, partial(hosts.staged, lab))
+    soak.check(history, partial(hosts.staged, lab), is_search=True)
