@@ -18,6 +18,7 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
+from haop.docker import clients
 from haop.errors import HaopError
 from haop.postgres.binaries import installation
 from haop.system.clock import TIME_SCALE
@@ -45,19 +46,15 @@ def pytest_configure() -> None:
 @pytest.hookimpl(tryfirst=True)  # before any fixture starts a guard
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Tests on servers shorten haop's policy waits (`clock.scaled`) to a quarter."""
-    as_shipped = item.get_closest_marker("quick")
+    as_shipped = item.get_closest_marker("quick") or item.nodeid.startswith("tests/unit/")
     os.environ[TIME_SCALE] = "1" if as_shipped else "0.25"
 
 
-@pytest.hookimpl(trylast=True)  # after the fixtures have ended
-def pytest_runtest_teardown(item: pytest.Item) -> None:
-    """Close the Docker clients that only a reference cycle holds.
-
-    haop's commands defer garbage collection, also when a test calls them in this process. It would then gather
-    sockets from test to test, and `select` refuses a file descriptor above 1023.
-    """
-    if not item.get_closest_marker("quick"):
-        gc.collect()
+@pytest.fixture(scope="module", autouse=True)
+def _close_docker_clients() -> Iterator[None]:
+    """As a command does at its end; tests also call haop's functions directly."""
+    with clients.closing_new():
+        yield
 
 
 def pytest_collection_finish() -> None:

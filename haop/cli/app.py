@@ -14,6 +14,7 @@ import typer
 from haop import __version__
 from haop.cli import habits, json_output, options, terminal, values
 from haop.cli.help import HabitGroup
+from haop.docker import clients
 from haop.errors import HaopError
 
 EPILOG = """Exit codes:
@@ -105,7 +106,7 @@ class RootGroup(HabitGroup):
         return super().resolve_command(ctx, words)
 
     def invoke(self, ctx: Any) -> Any:
-        with _reporting_errors():
+        with clients.closing_new(), _reporting_errors():
             try:
                 return super().invoke(ctx)
             except HaopError as error:

@@ -23,6 +23,7 @@ from docker.utils import kwargs_from_env
 from requests import Response
 from urllib3.exceptions import ReadTimeoutError
 
+from haop.docker import clients
 from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.progress import Work
@@ -74,6 +75,7 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
             _require_local(address)
         _check_socket(address)
         client = docker.APIClient(**parameters, version="auto", timeout=seconds)
+        clients.register(client)
         # A socket needs no proxy and no .netrc. The search for them takes a quarter of each request.
         client.trust_env = not client.base_url.startswith("http+docker://")
         if tuple(int(part) for part in client.api_version.split(".")) >= _OLDEST_API:

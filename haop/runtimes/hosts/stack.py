@@ -38,6 +38,33 @@ _ANSWER_SECONDS, _CONNECT_SECONDS, _REMEMBERED_SECONDS = 10, 1.0, 15.0
 _ETCD_VERSION_FILE = PurePosixPath("/etc/haop/etcd-version")
 
 
+class _Connector:
+    """Connects to a host's Docker. As a method of `HostStack` it would form a cycle that keeps the client open."""
+
+    def __init__(self, host: HostSpec) -> None:
+        self._host = host
+        self.failure: HostUnreachable | None = None
+        self._failed_at = 0.0
+
+    def connect(self) -> Any:
+        """A Docker client. A recent failure is raised again, so that a dead host costs its timeout only once."""
+        from haop.docker.engine import connect  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        if self.failure and SYSTEM_CLOCK.monotonic() - self._failed_at < _REMEMBERED_SECONDS:
+            raise self.failure
+        try:
+            return connect(ssh.engine(self._host), _ANSWER_SECONDS)
+        except Refused as error:
+            failure = HostUnreachable(f"{self._host.name} does not answer: {error.message}", hint=error.hint)
+        except HostUnreachable as error:
+            failure = error
+        raise self.fail(failure)
+
+    def fail(self, error: HostUnreachable) -> HostUnreachable:
+        self.failure, self._failed_at = error, SYSTEM_CLOCK.monotonic()
+        return error
+
+
 class HostStack:
     """The containers of one host. Nothing connects to it before its first use."""
 
@@ -47,8 +74,7 @@ class HostStack:
         self._hosts = project.spec.hosts
         self.host = host
         self.follows_tag = False  # only for `haop upgrade`, which has compared the collations
-        self._unreachable: HostUnreachable | None = None
-        self._unreachable_at = 0.0
+        self._connector = _Connector(host)
 
     @cached_property
     def containers(self) -> "Containers":
@@ -59,7 +85,7 @@ class HostStack:
             spec.name,
             self._identity,
             guests=[spec.guest.name] if spec.guest else (),
-            connect=self._connect,
+            connect=self._connector.connect,
             address=partial(ssh.engine, self.host),
         )
 
@@ -78,28 +104,12 @@ class HostStack:
         """The source addresses of this machine and of the host; see `ssh.source_addresses`."""
         return ssh.source_addresses(self.host, [host.address for host in self._hosts.machines if host != self.host])
 
-    def _connect(self) -> Any:
-        """A Docker client. A recent failure is raised again, so that a dead host costs its timeout only once."""
-        from haop.docker.engine import connect  # noqa: PLC0415 - see above
-
-        if self._unreachable and SYSTEM_CLOCK.monotonic() - self._unreachable_at < _REMEMBERED_SECONDS:
-            raise self._unreachable
-        try:
-            return connect(ssh.engine(self.host), _ANSWER_SECONDS)
-        except Refused as error:
-            self._unreachable = HostUnreachable(f"{self.host.name} does not answer: {error.message}", hint=error.hint)
-        except HostUnreachable as error:
-            self._unreachable = error
-        self._unreachable_at = SYSTEM_CLOCK.monotonic()
-        raise self._unreachable
-
     def mark_unreachable(self, error: HostUnreachable) -> HostUnreachable:
         """Drop the client of a host that has stopped answering. Returns the error, with the host's name."""
-        if error is not self._unreachable:
-            self.__dict__.pop("containers", None)
-            self._unreachable = HostUnreachable(f"{self.host.name} does not answer any more", hint=error.hint)
-            self._unreachable_at = SYSTEM_CLOCK.monotonic()
-        return self._unreachable
+        if error is self._connector.failure:
+            return error
+        self.__dict__.pop("containers", None)
+        return self._connector.fail(HostUnreachable(f"{self.host.name} does not answer any more", hint=error.hint))
 
     def require_free_ports(self, wanted: Mapping[str, Sequence[int]]) -> None:
         """Refuse ports of stopped services on which something else listens.
@@ -187,7 +197,8 @@ class HostStack:
         if service.runs_haop:
             self._provide_package(service.name)
         owner = _owner(service.user)
-        self.containers.files.put(service.name, FILES, packed(shared, owner, 0o444))
+        if shared:  # each upload starts a process on the host
+            self.containers.files.put(service.name, FILES, packed(shared, owner, 0o444))
         self.containers.files.put(service.name, FILES, packed(secrets, owner))
         return True
 
