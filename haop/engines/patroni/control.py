@@ -4,6 +4,7 @@ import json
 import platform
 import signal
 import threading
+import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -28,6 +29,7 @@ from haop.system.waiting import wait_until
 _LEASE_SECONDS, _RENEWAL_SECONDS = 15, 4.0
 
 _CHANGE_SECONDS = 60.0
+_WAKE_SECONDS = 0.5  # HA loops without a pause take the processor from the standby that is awaited
 
 
 class SharedLock:
@@ -251,8 +253,10 @@ class PatroniNodes(Nodes):
         Raises:
             HaopError: a node has exited, or does not stream within `deadline` seconds.
         """
+        next_wake = 0.0
 
         def streaming() -> ClusterStatus | None:
+            nonlocal next_wake
             status = self.observe()
             for name in nodes:
                 if status.node(name).service.state is State.STOPPED:
@@ -267,15 +271,18 @@ class PatroniNodes(Nodes):
                 return status
             if meanwhile:
                 meanwhile(status)
-            for node in status.reachable if hurry else ():
-                self.wake_ha_loop(node.name)
+            if hurry and time.monotonic() >= next_wake:
+                for node in status.reachable:
+                    self.wake_ha_loop(node.name)
+                next_wake = time.monotonic() + _WAKE_SECONDS
             return None
 
-        return wait_until(
-            streaming,
-            deadline=deadline,
-            pause=0.1,
-            waiting_for=f"{', '.join(sorted(nodes))} to stream",
-            hint="haop status, then haop logs --level warning",
-            progress=lambda: self.work(*nodes),
-        )
+        with self.sessions.reusing():
+            return wait_until(
+                streaming,
+                deadline=deadline,
+                pause=0.1,
+                waiting_for=f"{', '.join(sorted(nodes))} to stream",
+                hint="haop status, then haop logs --level warning",
+                progress=lambda: self.work(*nodes),
+            )

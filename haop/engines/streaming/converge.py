@@ -140,10 +140,11 @@ class _Converging:
         guard_hold.note_primary(project)
         with self.progress.step("set up roles and slots"):
             self.set_up_primary()
-        self.start_standbys(plan.standbys)
-        for name in plan.rejoin:
-            self.rejoin(name)
-        self.verify()
+        with self.members.sessions.reusing():  # the passwords are set, and a login costs more than an observation
+            self.start_standbys(plan.standbys)
+            for name in plan.rejoin:
+                self.rejoin(name)
+            self.verify()
 
     def reconnect_networks(self) -> None:
         """Reconnect nodes that an interrupted drill or an operator disconnected from the network."""
