@@ -24,7 +24,8 @@ def pytest_configure(config):
 
 
 def pytest_itemcollected(item):
-    if item.nodeid.startswith("tests/unit/") or isinstance(item, pytest.DoctestItem):
+    is_pure = item.nodeid.startswith("tests/unit/") or isinstance(item, pytest.DoctestItem)
+    if is_pure and not item.get_closest_marker("soak"):
         item.add_marker("quick")
     # For `--dist loadgroup`. A module shares its clusters, and two Patroni clusters at once overload two cores.
     item.add_marker(pytest.mark.xdist_group("patroni" if _runs_patroni(item) else durations.module(item.nodeid)))

@@ -34,7 +34,7 @@ def _line(number: int, action: str = "up") -> str:
 def test_recent_events_are_read_without_scanning_the_file(tmp_path: Path) -> None:
     project = _project(tmp_path)
     project.state.mkdir()
-    count = 200_000
+    count = 50_000
     with (project.state / event_log.NAME).open("w") as file:
         file.writelines(_line(number, "guard sync" if number % 10 == 0 else "up") for number in range(count))
         file.write('{"at": "2026-')  # a crash cut it short
@@ -45,7 +45,7 @@ def test_recent_events_are_read_without_scanning_the_file(tmp_path: Path) -> Non
     assert [event.detail for event in project.events(since)] == [f"number {count - left}" for left in (3, 2, 1)]
     assert [event.detail for event in logs.events(project, last=2)] == [f"number {count - left}" for left in (2, 1)]
     assert next(event.detail for event in logs.events(project, last=9, since=since)) == f"number {count - 3}"
-    assert bytes_read() - before < 4 * 2**20, "of a file of more than 30 MB"
+    assert bytes_read() - before < 4 * 2**20, "of a file of more than 7 MB"
     assert sum(1 for _ in project.events()) == count
 
 

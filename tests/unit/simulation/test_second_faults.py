@@ -3,7 +3,6 @@
 `make check` tries a seeded part of the histories, `make soak` all of them.
 """
 
-import os
 import random
 from dataclasses import replace
 from itertools import product
@@ -40,8 +39,9 @@ def play(history):
     recover(world)
 
 
-def test_no_second_fault_loses_a_write_or_leaves_no_way_out():
-    for history in histories()[: None if os.environ.get("HAOP_SOAK") else 300]:
+@pytest.mark.parametrize("count", [150, pytest.param(None, id="all", marks=pytest.mark.soak)])
+def test_no_second_fault_loses_a_write_or_leaves_no_way_out(count):
+    for history in histories()[:count]:
         try:
             play(history)
         except AssertionError as error:
