@@ -274,31 +274,6 @@ def test_adopt_keeps_a_logical_slot_that_is_being_read(haop: Haop, folder: Path)
         assert support.sql(Cluster.of(load(project)), "db1", question) == [("events",)]
 
 
-def test_undo_is_refused_after_an_upgrade(haop: Haop, folder: Path) -> None:
-    name, port = f"adoptup-{os.getpid()}", support.free_ports(3)
-    project = folder / "ha"
-    arguments = ["--env", "POSTGRES_DB=shop", "--env", f"POSTGRES_PASSWORD={PASSWORD}"]
-    arguments += ["--publish", f"127.0.0.1:{port}:5432", "--volume", f"{name}:/var/lib/postgresql/data"]
-    require_image(17)
-    with existing_container(name, 15, *arguments), cluster_removed_afterwards(haop, project):
-        psql(name, ROWS, user="postgres")
-        rows = as_application(port, "postgres")
-        assert (done := haop("adopt", name, "ha", "--name", name + "-ha", "--yes")).code == 0, done
-        assert (done := haop("-C", "ha", "upgrade", "--to", "17", "--by-dump", "--yes")).code == 0, done
-        recorded = record.path(project).read_text()
-        for text in (recorded, recorded.replace('"postgres": 15,', "")):  # an older release did not record it
-            record.path(project).write_text(text)
-            done = haop("-C", "ha", "adopt", "--undo", "--yes")
-            assert (done.code, "upgraded to 17" in " ".join(done.err.split())) == (2, True), done
-        assert as_application(port, "postgres") == rows
-        assert (done := haop("-C", "ha", "upgrade", "--back", "--yes")).code == 0, done
-        done = haop("-C", "ha", "adopt", "--undo", "--yes")
-        assert (done.code, "haop upgrade --finish" in done.err) == (2, True), done
-        assert (done := haop("-C", "ha", "upgrade", "--finish", "--yes")).code == 0, done
-        assert (done := haop("-C", "ha", "adopt", "--undo", "--yes")).code == 0, done
-        assert as_application(port, "postgres") == rows
-
-
 def test_unsupported_database_is_refused_with_every_reason(haop: Haop, folder: Path) -> None:
     name, sharer = f"adoptno-{os.getpid()}", f"adoptno2-{os.getpid()}"
     variables = ("POSTGRES_USER=shop", f"POSTGRES_PASSWORD={PASSWORD}")

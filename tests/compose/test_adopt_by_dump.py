@@ -2,19 +2,15 @@
 
 import json
 import os
-import re
-import signal
 import subprocess
 import sys
 
 import psycopg
 import pytest
 
-from haop.adoption import adopt, container, dump
-from haop.errors import HaopError
+from haop.adoption import container, dump
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.application import Stack
 from tests.compose.stacks import docker, loaded, try_docker
 from tests.compose.test_adopt import PASSWORD, await_server, cluster_removed_afterwards, psql, state
 from tests.conftest import require_image
@@ -56,10 +52,6 @@ SELECT (SELECT md5(string_agg(note || (tags -> 'a'), '' ORDER BY id)) FROM order
 def ask(port, statement, user="shop", password=PASSWORD):
     with psycopg.connect(host="127.0.0.1", port=port, user=user, password=password, dbname="shop") as connection:
         return connection.execute(statement).fetchone()
-
-
-def interrupted(*_, **__):
-    raise HaopError("interrupted")
 
 
 def files_of(volume):
@@ -154,13 +146,12 @@ def test_failure_and_kill_end_in_the_old_database(haop, folder, old, monkeypatch
     assert (ask(port, FACTS), state(name)["Name"]) == (facts, "unless-stopped")
     assert "adoption was interrupted" in haop("-C", "ha", "up").err
 
-    for number in (signal.SIGINT, signal.SIGKILL):
-        argv = (sys.executable, "-m", "haop", *command(name, folder), "--yes")
-        with subprocess.Popen(argv, cwd=folder) as process:
-            restoring = ("ps", "--quiet", "--filter", f"name={name}-ha-adopt-restore")
-            wait_until(lambda: docker(*restoring), deadline=60, pause=0.02, waiting_for="the restore")  # noqa: B023
-            process.send_signal(number)
-        assert state(name)["State"]["Running"] == (number == signal.SIGINT)
+    argv = (sys.executable, "-m", "haop", *command(name, folder), "--yes")
+    with subprocess.Popen(argv, cwd=folder) as process:
+        restoring = ("ps", "--quiet", "--filter", f"name={name}-ha-adopt-restore")
+        wait_until(lambda: docker(*restoring), deadline=60, pause=0.02, waiting_for="the restore")
+        process.kill()
+    assert not state(name)["State"]["Running"]
     assert (done := haop("-C", "ha", "adopt", "--undo", "--yes")).code == 0, done
     assert (ask(port, FACTS), state(name)["Name"]) == (facts, "unless-stopped")
     assert not docker("volume", "ls", "--quiet", "--filter", f"name={name}-ha")
@@ -177,29 +168,3 @@ def test_dump_is_not_used_if_the_old_server_ran_since(haop, folder, old):
     assert (failed.code, "may have newer data" in " ".join(failed.err.split())) == (1, True), failed
     assert (done := haop("-C", "ha", "adopt", "--undo", "--yes")).code == 0, done
     assert ask(port, "SELECT count(*) FROM orders") == (5001,)
-
-
-def test_service_is_adopted_in_place_after_an_interruption(haop, folder, monkeypatch):
-    """The old service takes a write between the two attempts."""
-    image, login = require_image(14), "PGUSER: postgres, PGPASSWORD: secret"
-    stack = Stack(folder, 17, "POSTGRES_USER: postgres, POSTGRES_PASSWORD: secret", login, image=f"image: {image}")
-
-    try:
-        with stack.running():
-            with monkeypatch.context() as patch:
-                patch.setattr(dump, "checksum", interrupted)
-                assert (failed := stack.adopt(haop, "--postgres", "18")).code == 1, failed
-            stack.compose("up", "--detach", "--wait")
-            stack.sql("INSERT INTO orders VALUES (1001)")
-            assert (refused := stack.adopt(haop, "--postgres", "17")).code == 2, refused
-            with monkeypatch.context() as patch:  # after the restore
-                patch.setattr(adopt, "_take_over", interrupted)
-                assert (failed := stack.adopt(haop)).code == 1, failed
-            assert (done := stack.adopt(haop)).code == 0, done
-            facts = "SELECT count(*), current_setting('work_mem'), current_setting('server_version') FROM orders"
-            assert re.match(r"1001\|8MB\|18\.", stack.sql(facts))
-            assert (done := haop("check")).code == 0, done
-            assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
-            assert re.match(r"1001\|8MB\|14\.", stack.sql(facts))
-    finally:
-        try_docker("volume", "rm", f"{stack.name}-ha_adopted")

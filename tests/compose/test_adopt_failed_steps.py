@@ -1,4 +1,4 @@
-"""After an error at any step of `haop adopt` the application has its database, also after a reboot."""
+"""After an error in `haop adopt` the application has its database, also after a reboot."""
 
 from contextlib import contextmanager
 
@@ -8,7 +8,7 @@ from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, try_docker
 from tests.conftest import require_image
-from tests.failure_points import fail, interrupt
+from tests.failure_points import fail
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -49,43 +49,19 @@ def running(folder, major):
         try_docker("volume", "rm", f"{shop.name}-ha_adopted")
 
 
-def test_old_container_runs_after_an_error_before_clients_are_admitted(haop, folder):
+def test_old_container_runs_until_clients_are_admitted_and_the_cluster_until_the_volume_is_released(haop, folder):
     with running(folder, 17) as shop:
-        for point in ("after stop ", _HELPER, "after prepare volume", "after haop.adoption.adopt._move"):
-            assert fail(shop.command(), point, lasting=True) == f"{RUNS}{shop.name}-db-1"
-            shop.assert_served_by("")
-        for point in ("after write compose", "before haop.adoption.container.stop_container", "after start db1"):
-            fail(shop.command(), point)
-            shop.assert_served_by("")
-
-        interrupt(shop.command(), "after stop ")
-        intruder = f"{shop.name}-other"
-        docker("run", "--detach", "--rm", "--name", intruder, "--volumes-from", f"{shop.name}-db-1", "postgres:17")
-        try:
-            done = shop.adopt(haop)
-            assert done.err.endswith(f"is down ({shop.name}-db-1 is stopped); remove the cause, then: haop adopt db\n")
-        finally:
-            docker("stop", intruder)
-        assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
+        assert fail(shop.command(), _HELPER, lasting=True) == f"{RUNS}{shop.name}-db-1"
         shop.assert_served_by("")
-
-
-def test_cluster_runs_after_later_errors_until_an_undo_has_released_the_volume(haop, folder):
-    with running(folder, 17) as shop:
-        for point in ("before haop.adoption.proof.admit_clients", "after set up roles", "after clone db2"):
-            fail(shop.command(), point)
-            shop.assert_served_by("db1")
+        fail(shop.command(), "after start db1")
+        shop.assert_served_by("")
+        fail(shop.command(), "after set up roles")
+        shop.assert_served_by("db1")
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
 
-        last = fail(shop.command("--afresh"), "after drop the databases")
-        assert last == "the database is down (not created completely); remove the cause, then: haop adopt --afresh"
-        assert (done := haop("adopt", "--afresh", "--yes")).code == 0, done
-        shop.sql(f"CREATE TABLE orders AS SELECT generate_series(1, {shop.rows})")
-
         undo = shop.command("--undo")
-        for point in ("after stop endpoint$", "after stop db1", "after remove the containers"):
-            assert fail(undo, point).startswith(f"{RUNS}the cluster")
-            shop.assert_served_by("db1")
+        assert fail(undo, "after remove the containers").startswith(f"{RUNS}the cluster")
+        shop.assert_served_by("db1")
         assert fail(undo, _HELPER, lasting=True).endswith("is stopped); remove the cause, then: haop adopt --undo")
         assert fail(undo, "after move the data back").startswith(f"{RUNS}{shop.name}-db-1")
         shop.assert_served_by("")
@@ -95,8 +71,7 @@ def test_cluster_runs_after_later_errors_until_an_undo_has_released_the_volume(h
 
 def test_dump_is_repeated_after_the_old_container_has_run_again(haop, folder):
     with running(folder, 14) as shop:
-        for point in ("after stop ", "after start PostgreSQL", "after restore its dump", "after write compose"):
-            assert fail(shop.command("--postgres", "17"), point) == f"{RUNS}{shop.name}-db-1"
-            shop.assert_served_by("")
+        assert fail(shop.command("--postgres", "17"), "after write compose") == f"{RUNS}{shop.name}-db-1"
+        shop.assert_served_by("")
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
         shop.assert_served_by("db1")

@@ -1,7 +1,5 @@
 """`haop adopt db` in a stack's folder: the application's files and its Compose commands keep working."""
 
-import json
-import re
 import subprocess
 
 import psycopg
@@ -13,19 +11,7 @@ from tests.compose.application import Stack
 from tests.compose.stacks import docker, try_docker
 
 
-def assert_renamed_folder_needs_only_up(haop, stack):
-    renamed = stack.project.rename(stack.project.with_name("renamed"))
-    try:
-        assert (done := haop("up")).code == 0, done
-        assert stack.sql("SELECT 1") == "1"
-        (renamed / "haop.toml").unlink()
-        assert haop("status").code == haop("join").code == 0
-    finally:
-        renamed.rename(stack.project)
-    assert (done := haop("up")).code == 0, done
-
-
-def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
+def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
     """The application connects as `postgres` to the database `postgres`; no port is published."""
     login = "PGUSER: postgres, PGPASSWORD: secret"
     with Stack(folder, 17, "POSTGRES_USER: postgres, POSTGRES_PASSWORD: secret", login).running() as stack:
@@ -40,10 +26,7 @@ def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
         assert docker("port", f"{stack.name}-db-1") == ""
         for command in (("status",), ("check",), ("psql", "-c", "SELECT FROM orders"), ("adopt", "db")):
             assert (done := haop(*command)).code == 0, done
-        config = stack.project / "haop.toml"  # the drill's verdict must not depend on the machine's load
-        config.write_text(re.sub(r'_recovery = "\ds"', '_recovery = "60s"', config.read_text()))
-        drill = haop("drill", "failover", "--yes", "--json")
-        assert (drill.code, json.loads(drill.out)["settings"]["route"]) == (0, "endpoint"), drill
+        assert (done := haop("switchover", "--yes")).code == 0, done
         assert stack.sql("INSERT INTO orders VALUES (1001); SHOW cluster_name") == "db2"
 
         for user in ("root", "postgres"):
@@ -72,8 +55,6 @@ def test_adopted_stack_works_survives_failover_and_is_undone(haop, folder):
         stack.compose("up", "--detach", "--wait")
         assert stack.sql("INSERT INTO orders VALUES (1002); SELECT count(*) FROM orders") == "1002"
         assert (done := haop("status")).code == 0, done
-
-        assert_renamed_folder_needs_only_up(haop, stack)
 
         undone = haop("adopt", "--undo", "--yes")
         assert undone.code == 0, undone

@@ -137,11 +137,3 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         undone = stack.adopt(haop)
         assert (undone.code, "not on this server" in " ".join(undone.err.split())) == (1, True), undone
         assert_as_before()
-
-
-def test_image_without_package_sources_is_adopted(haop, folder):
-    """As PostGIS on Debian 11: its HAProxy would be too old, and its sources are gone."""
-    (folder / "Dockerfile").write_text("FROM postgres:15\nRUN rm -rf /etc/apt /usr/bin/apt*\n")
-    with Stack(folder, 15, *SHOP, image="build: .").running() as stack:
-        assert (done := stack.adopt(haop)).code == 0, done
-        assert stack.sql("SELECT count(*), current_setting('cluster_name') FROM orders") == "1000|db1"

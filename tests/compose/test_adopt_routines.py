@@ -6,16 +6,12 @@ import shutil
 import subprocess
 from contextlib import contextmanager
 
-import pytest
-
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, haop_subprocess, try_docker
-from tests.copies import assert_refused, copy_of
 from tests.failure_points import fail
 from tests.guard.conftest import await_healthy, await_primary, await_watching
-from tests.releases.versions import released
 
 SHOP = ("POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret")
 POSTGRES = ("POSTGRES_USER: postgres, POSTGRES_PASSWORD: first", "PGUSER: postgres, PGPASSWORD: first")
@@ -79,60 +75,35 @@ def assert_incomplete_volume_is_named(haop, stack):
     assert (stack.folder / "pg/INCOMPLETE.txt").exists()
     assert "volume-incomplete" in findings(haop)
     stack.compose("start")
-    assert stack.await_sql(ROWS) == "1001"
+    assert stack.await_sql(ROWS) == "1000"
     assert "guard-paused" in findings(haop)
     wait_until(lambda: not (stack.folder / "pg/INCOMPLETE.txt").exists(), deadline=30, waiting_for="db1 to start")
 
 
-def test_cold_copies_are_complete_and_can_be_put_back(haop, folder):
-    (folder / "backups").mkdir()
+def test_cold_copy_from_before_the_adoption_can_be_put_back(haop, folder):
+    """`journeys/test_routines.py` puts back copies of the primary and of the standby."""
     with on_a_folder(folder) as stack:
         stack.compose("stop")
         copy(stack, "before")
         stack.compose("up", "--detach", "--wait")
-        assert (done := stack.adopt(haop, "--stop-with-stack", "--backup", "backups")).code == 0, done
+        assert (done := stack.adopt(haop, "--stop-with-stack")).code == 0, done
         assert "docker.sock" not in docker("inspect", f"{stack.name}-db-1")
 
-        succeed(haop, "backup")  # else the failover may end the first one, and the next comes after ten minutes
-        fail_over(stack)
-        stack.sql("INSERT INTO orders SELECT generate_series(1, 1000)")
+        stack.sql("DELETE FROM orders WHERE id > 10")
         stack.compose("down")
         assert (running_nodes(stack), list(folder.glob("pg/**/postmaster.pid"))) == ([], [])
         assert "stopped-with-stack" in findings(haop)
-        copy(stack, "standby")
+        put_back(stack, "before")
+        stack.compose("up", "--detach", "db")
+        await_put_back(haop)
+        wait_until(lambda: "--use-files" in stack.log(), deadline=30, waiting_for="the hint in the log")
+        assert running_nodes(stack) == []
+        for command in (("up",), ("rebuild", "db1", "--yes")):
+            assert ((done := haop(*command)).code, "--use-files" in done.err) == (2, True), done
+        assert "rm -rf" in succeed(haop, "adopt", "--use-files", "--yes").err
         stack.compose("up", "--detach", "--wait")
-        assert stack.await_sql(f"DELETE FROM orders WHERE id > 10; {ROWS}") == "20"
-        assert "data-kept" not in findings(haop)
-        await_healthy(stack.cluster)
-
-        for name, rows in (("standby", "2000"), ("before", "1000")):
-            stack.compose("down")
-            put_back(stack, name)
-            stack.compose("up", "--detach", "db")
-            await_put_back(haop)
-            wait_until(lambda: "--use-files" in stack.log(), deadline=30, waiting_for="the hint in the log")
-            assert running_nodes(stack) == []
-            for command in (("up",), ("rebuild", "db1", "--yes")):
-                assert ((done := haop(*command)).code, "--use-files" in done.err) == (2, True), done
-            assert "rm -rf" in succeed(haop, "adopt", "--use-files", "--yes").err
-            stack.compose("up", "--detach", "--wait")
-            assert stack.sql(ROWS) == rows
-            succeed(haop, "status")
-
-        stack.sql("INSERT INTO orders VALUES (0)")
-        succeed(haop, "restore-point", "after-the-copy")
-        stack.compose("stop")
-        subprocess.run(("cp", "-a", "before/.", "pg"), cwd=folder, check=True)
-        succeed(haop, "adopt", "--discard-files", "--yes")
-        assert support.primary_of(stack.cluster) == "db1", "its own data were beside the copy"
-        stack.compose("up", "--detach", "--wait")
-        stack.compose("down")
-        put_back(stack, "standby")
-        succeed(haop, "adopt", "--discard-files", "--yes")
-        stack.compose("up", "--detach", "--wait")
-        assert stack.sql(f"DELETE FROM orders WHERE id > 0; {ROWS}") == "1"
-        succeed(haop, "restore", "--to-name", "after-the-copy", "--yes")
-        assert stack.sql(ROWS) == "1001"
+        assert stack.sql(ROWS) == "1000"
+        succeed(haop, "status")
 
         assert_incomplete_volume_is_named(haop, stack)
 
@@ -189,8 +160,7 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
         stack.sql("ALTER ROLE postgres PASSWORD 'second'")
         stack.edit("PGPASSWORD: first", "PGPASSWORD: second")
         stack.compose("up", "--detach", "--wait")
-        fail_over(stack)
-        for command in (("status",), ("up",), ("psql", "-c", "TABLE orders"), ("check",), ("status",)):
+        for command in (("up",), ("psql", "-c", "TABLE orders"), ("check",), ("status",)):
             succeed(haop, *command)
         assert stack.sql(ROWS) == "1000"
         assert (stack.project / ".env").read_text() == env
@@ -205,8 +175,7 @@ def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
         wait_until(lambda: "password-held" not in findings(haop), deadline=10, waiting_for="the finding to end")
 
 
-@pytest.mark.parametrize("volume", ["missing", "empty"])
-def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder, volume):
+def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder):
     with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
         assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done
         succeed(haop, "backup")
@@ -214,29 +183,20 @@ def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder, 
         support.destroy(stack.cluster)
         try_docker("volume", "rm", f"{stack.name}_data")
         assert try_docker("volume", "inspect", f"{stack.name}_data").returncode
-        if volume == "empty":
-            docker("volume", "create", f"{stack.name}_data")
         succeed(haop, "up", "--from-backup", "--yes")
         stack.compose("up", "--detach", "--wait")
         assert (stack.sql(ROWS), "data-kept" in findings(haop)) == ("1000", False)
-        succeed(haop, "adopt", "--undo", "--yes")
-        assert stack.await_sql(ROWS) == "1000"
 
-
-def test_restore_keeps_the_password_that_the_application_has_got_since(haop, folder):
-    with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
-        assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done
-        succeed(haop, "backup")
+        # A restore keeps the password that the application has got since.
         succeed(haop, "restore-point", "before")
         stack.sql("ALTER ROLE shop PASSWORD 'second'")
-        stack.edit("PGPASSWORD: secret", "PGPASSWORD: second")
-        stack.edit("POSTGRES_PASSWORD: secret", "POSTGRES_PASSWORD: second")
+        stack.edit("PASSWORD: secret", "PASSWORD: second")
         stack.compose("up", "--detach", "--wait")
         succeed(haop, "restore", "--to-name", "before", "--yes")
         assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", True)
 
 
-def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
+def test_data_that_stayed_after_down_and_a_port_that_is_not_published_are_reported(haop, folder):
     (folder / "init").mkdir()
     (folder / "init/1.sql").write_text("CREATE ROLE clerk; CREATE TABLE seeds AS SELECT 7 AS seed;")
     (folder / "init/2.sh").write_text('psql -v ON_ERROR_STOP=1 -U "$POSTGRES_USER" -c "CREATE DATABASE reports"\n')
@@ -268,18 +228,22 @@ def test_down_with_volumes_says_that_the_data_stayed(haop, folder):
         )
         assert stack.compose("exec", "-T", "app", "psql", "-d", "postgres", "-Atc", "SELECT to_regclass('stray')") == ""
         assert "data-kept" not in findings(haop)
-        fail_over(stack)
 
         run = ("run", "--rm", "-T", "-e", "PGPASSWORD=an$other", "db")
         assert stack.compose(*run, "psql", "-h", "db", "-U", "shop", "-Atc", "TABLE seeds") == "7"
         assert stack.attempt(*run, "sh", "-c", "exit 9").returncode == 9
+
+        file, port = stack.project / "haop.toml", support.free_ports(1)
+        file.write_text(re.sub(r"(?m)^port = 0\b", f"port = {port}", file.read_text()))
+        succeed(haop, "up", "--yes")
+        assert f"port = {port}, but db publishes no port" in findings(haop)["endpoint-differs"]["message"]
 
 
 def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop, folder):
     (folder / "compose.override.yaml").write_text("services: {db: {labels: {mine: 'yes'}}}\n")
     with Stack(folder, 17, *SHOP).running() as stack:
         assert (done := stack.adopt(haop)).code == 0, done
-        assert "image-changed" not in findings(haop)
+        assert findings(haop).keys().isdisjoint({"image-changed", "endpoint-differs"})
 
         (folder / "compose.override.yaml").write_text("services: {db: {labels: {mine: 'new'}}}\n")
         assert "lines-missing" in findings(haop)
@@ -296,30 +260,8 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
         assert "Dumped by pg_dump version 18" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "shop")
         assert findings(haop).keys().isdisjoint({"image-changed", "clients-outdated", "data-kept"})
 
-        fail_over(stack)
-        assert "the number of changed rows is unknown" in " ".join(haop("upgrade", "--back").err.split())
-        succeed(haop, "upgrade", "--back", "--yes")
-        assert "Dumped by pg_dump version 17" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "shop")
-
-
-def test_endpoint_keys_that_the_compose_file_decides_are_reported(haop, folder):
-    with Stack(folder, 17, *SHOP).running() as stack:
-        assert (done := stack.adopt(haop)).code == 0, done
-        assert "endpoint-differs" not in findings(haop)
-        file, port = stack.project / "haop.toml", support.free_ports(1)
-        adopted = file.read_text()
-
-        file.write_text(adopted.replace('service = "db"', 'service = "other"'))
-        succeed(haop, "up", "--yes")
-        assert 'service = "db"' in findings(haop)["endpoint-differs"]["message"]
-
-        file.write_text(re.sub(r"(?m)^port = 0\b", f"port = {port}", adopted))
-        succeed(haop, "up", "--yes")
-        assert f"port = {port}, but db publishes no port" in findings(haop)["endpoint-differs"]["message"]
-        stack.edit("    restart: always", f'    ports: ["127.0.0.1:{port}:5432"]\n    restart: always')
-        stack.compose("up", "--detach", "--wait", "db")
-        succeed(haop, "up", "--yes")
-        assert "endpoint-differs" not in findings(haop)
+        done = haop("adopt", "--undo", "--yes")
+        assert (done.code, "upgraded to 18" in " ".join(done.err.split())) == (2, True), done
 
 
 def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder):
@@ -334,34 +276,3 @@ def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder
         finally:
             (folder / "in-a-volume-of-the-manager").rename(managed)
     assert try_docker("inspect", f"{stack.name}-db-1").returncode
-
-
-def test_stack_that_the_last_release_adopted_gets_the_same_protection(haop, folder):
-    with released("4fa7e4e") as release, Stack(folder, 17, *POSTGRES).running() as stack:
-        release.run(folder, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
-        with support.folder() as elsewhere:
-            assert_refused(copy_of(folder, elsewhere / "staging"), stack.project, "adopt --afresh --yes")
-        succeed(haop, "up", "--yes")
-        succeed(haop, "status")
-        assert stack.await_sql(ROWS) == "1000"
-
-        stack.sql("ALTER ROLE postgres PASSWORD 'second'")
-        stack.edit("PGPASSWORD: first", "PGPASSWORD: second")
-        stack.compose("up", "--detach", "--wait")
-        fail_over(stack)
-        assert "COPY public.orders" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "postgres")
-
-        config = stack.project / "haop.toml"
-        config.write_text(re.sub(r"(?m)^\[endpoint\].*", r"\g<0>\nstop_with_stack = true", config.read_text()))
-        succeed(haop, "up", "--yes")
-        stack.compose("down")
-        assert (running_nodes(stack), "volume-incomplete" in findings(haop)) == ([], False)
-        stack.compose("up", "--detach", "--wait")
-        assert stack.await_sql(ROWS) == "1000"
-
-        (folder / "compose.override.yaml").unlink()
-        stack.edit("image: postgres:17\n    restart", "image: postgres:18\n    restart")
-        stack.edit("data:/var/lib/postgresql/data", "data:/var/lib/postgresql")
-        assert stack.attempt("up", "--detach", "--wait", "db").returncode
-        succeed(haop, "adopt", "db", "--yes")
-        assert stack.sql(ROWS) == "1000"

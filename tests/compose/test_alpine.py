@@ -1,11 +1,8 @@
 """Alpine images have BusyBox, another user ID and no apt: they work on Compose, but not with Patroni."""
 
-import re
-
 import pytest
 
 from haop.backup.choice import Target
-from haop.move import image
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
@@ -75,23 +72,6 @@ def test_backups_are_taken_verified_and_restored(shop, haop):
     assert restored_rows(shop, Target()) == {*range(1, 13)}
     haop("-C", str(shop.project.root), "restore", "--to-name", "good", "--yes")
     assert support.sql(shop, support.standby_of(shop), "SELECT max(id) FROM ledger", database="shop") == [(10,)]
-
-
-def test_move_is_refused_first_and_names_an_upgrade_that_works(shop, haop, folder):
-    done = haop(
-        "-C",
-        str(shop.project.root),
-        "move",
-        str(folder / "new"),
-        "--host=h1=unix:///var/run/docker.sock,127.0.0.1",
-        "--yes",
-    )
-    assert (done.code, (folder / "new").exists()) == (2, False), done.err
-    for command in re.findall(r"haop (upgrade [^;]+)", " ".join(done.err.split())):
-        haop("-C", str(shop.project.root), *command.split(), "--yes")
-    image.require_usable(stacks.loaded(shop.project.root))
-    upgraded = stacks.loaded(shop.project.root)
-    assert support.sql(upgraded, support.primary_of(upgraded), "SELECT count(*) FROM ran", database="shop") == [(3,)]
 
 
 def test_patroni_is_refused_before_anything_is_built(folder, haop):

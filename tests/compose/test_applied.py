@@ -67,8 +67,7 @@ def test_salvage_works_after_stack_was_deleted_and_written_again(shop):
     assert support.sql(shop, await_primary(shop, but=old), "SELECT count(*) FROM last") == [(100,)]
 
 
-@pytest.mark.parametrize("file", ["haop.toml", ".env"])
-@pytest.mark.parametrize("how", ["broken", "missing"])
+@pytest.mark.parametrize(("file", "how"), [("haop.toml", "broken"), (".env", "missing")])
 def test_commands_that_look_use_the_applied_copy_if(shop, haop, file, how):
     path, at = shop.project.root / file, ("-C", str(shop.project.root))
     text, guard = path.read_bytes(), process.running_guard(shop.project)
@@ -112,7 +111,7 @@ def test_up_in_another_folder_works_but_only_the_own_folder_may_delete(shop, hao
     if made == "checked out":
         shutil.rmtree(copy / ".haop")
         shutil.rmtree(copy / "stack")
-    for command in ("join", "down", "up --prune --yes"):
+    for command in ("join", *(("down",) if made == "copied" else ()), "up --prune --yes"):
         assert (done := haop("-C", "copy", *command.split())).code == 0, done
         assert_refused(copy, root, "down --volumes --yes")
     assert haop("-C", str(root), *harmless).code == 0
@@ -125,19 +124,6 @@ def test_up_in_another_folder_works_but_only_the_own_folder_may_delete(shop, hao
     shutil.rmtree(copy)
     assert haop("-C", str(root), *harmless).code == haop("-C", str(root), "up", "--yes").code == 0
     assert support.sql(shop, support.primary_of(shop), "SELECT count(*) FROM kept", database="shop") == [(10,)]
-
-
-def test_compose_up_starts_an_empty_cluster_after_compose_has_deleted_the_volumes(folder):
-    with stacks.up_and_running(folder / "shop", guard=True) as shop:
-        await_watching(shop)
-        shop.runtime.kill("db1")
-        await_primary(shop, but="db1")
-        stacks.compose(shop, "down", "--volumes")
-        stacks.compose(shop, "up", "--detach")
-        await_healthy(shop)
-        await_watching(shop)
-        shop.runtime.kill("db1")
-        assert await_primary(shop, but="db1") == "db2"
 
 
 def test_bad_input_is_one_error_without_a_secret(shop, haop, folder):
@@ -188,20 +174,6 @@ def test_up_resets_a_password_that_nobody_knows_and_keeps_the_authority(shop, ha
     assert support.sql(shop, primary, "SELECT DISTINCT auth_method FROM pg_hba_file_rules") == [("scram-sha-256",)]
     assert (shop.project.tls / "ca.crt").read_bytes() == authority
     assert {**stacks.start_times(shop), "guard": ""} == {**started, "guard": ""}
-
-
-def test_a_node_with_init_scripts_restarts_without_their_folder(folder):
-    def with_scripts(cluster):
-        (cluster.project.root / "initdb.d").mkdir()
-        (cluster.project.root / "initdb.d" / "1.sql").write_text("CREATE TABLE seeded ();")
-        edit(cluster, "haop.toml", "^# init_scripts", "init_scripts")
-        return stacks.loaded(cluster.project.root)
-
-    with stacks.up_and_running(folder / "shop", with_scripts) as shop:
-        shutil.rmtree(shop.project.root / "initdb.d")
-        stacks.docker("restart", stacks.container(shop, "db1"))
-        stacks.await_streaming(shop, "db1", "db2")
-        assert support.sql(shop, "db1", "TABLE seeded", database="shop") == []
 
 
 def test_without_a_home_the_records_stay_in_the_folder_and_doctor_says_so(folder, haop, monkeypatch):

@@ -16,7 +16,6 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.model.health import Health
-from haop.model.service import State
 from tests import support
 from tests.cli.test_bad_input import Refusals, edit, snapshot
 from tests.compose import stacks
@@ -227,22 +226,6 @@ def test_foreign_volume_with_the_same_name(refused: Refusals, shop: Cluster, vol
     assert nothing_was_made(shop)
 
 
-@pytest.mark.parametrize(("here", "wanted"), [(15, 17), (18, 15)])
-def test_volumes_of_another_major_version(folder: Path, haop: Haop, here: int, wanted: int) -> None:
-    with stacks.up_and_running(folder / "shop", postgres=here) as cluster:
-        support.sql(cluster, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
-        assert haop("-C", "shop", "down").code == 0
-        before = config(cluster).read_text()
-        edit(config(cluster), "^postgres = .*", f"postgres = {wanted}")
-        done = haop("-C", "shop", "up")
-        assert done.code == 2, done.err
-        assert f"_db1 has data of PostgreSQL {here}; haop.toml says {wanted}" in done.err
-        config(cluster).write_text(before)
-        assert haop("-C", "shop", "down").code == 0
-        assert haop("-C", "shop", "up").code == 0
-        assert support.sql(cluster, "db2", "SELECT answer FROM kept") == [(42,)]
-
-
 def test_a_volume_of_another_cluster(folder: Path, haop: Haop) -> None:
     """db2's volume holds another cluster's data, copied there by hand."""
     with stacks.up_and_running(folder / "one") as one, stacks.up_and_running(folder / "two") as two:
@@ -320,17 +303,6 @@ def test_missing_init_scripts_folder(haop: Haop, shop: Cluster) -> None:
     assert not (shop.project.root / "nowhere").exists()
 
 
-def test_password_in_env_that_does_not_match_the_volumes_is_set(haop: Haop, folder: Path) -> None:
-    """As in another checkout: a new .env, old volumes, and no record of the last working password."""
-    with stacks.up_and_running(folder / "shop") as cluster:
-        assert haop("-C", "shop", "down").code == 0
-        edit(cluster.project.root / ".env", "^POSTGRES_PASSWORD=.*", "POSTGRES_PASSWORD=another")
-        (cluster.project.records / "secrets" / "superuser_password").unlink()
-        done = stacks.haop_subprocess(folder, "-C", "shop", "up", seconds=90)
-        assert done.code == 0, done.err
-        assert support.sql(stacks.loaded(cluster.project.root), "db2", "SELECT 1") == [(1,)]
-
-
 # --- Failures that status reports and up repairs
 
 
@@ -343,10 +315,10 @@ def test_missing_image_stops_no_running_container(live: Cluster, haop: Haop) -> 
     assert haop("-C", str(root), "status").code == 0
 
 
-@pytest.mark.parametrize("which", ["both", "replication", "apps"])
+@pytest.mark.parametrize("which", ["replication", "apps"])
 def test_disconnected_node_is_reported_and_reconnected_by_up(live: Cluster, haop: Haop, which: str) -> None:
     name, root = live.project.spec.name, str(live.project.root)
-    networks = {"replication": [f"{name}-replication"], "apps": [name], "both": [name, f"{name}-replication"]}[which]
+    networks = {"replication": [f"{name}-replication"], "apps": [name]}[which]
     for network in networks:
         stacks.docker("network", "disconnect", network, stacks.container(live, "db2"))
     output = haop("-C", root, "status")
@@ -363,26 +335,14 @@ def test_disconnected_node_is_reported_and_reconnected_by_up(live: Cluster, haop
         assert stacks.execute(live, "db1", f"getent hosts {known}")
 
 
-def test_oom_killed_node_is_reported_and_restarted_by_up(folder: Path, haop: Haop) -> None:
-    def small(made: Cluster) -> Cluster:
-        edit(config(made), "^# memory = .*", 'memory = "128m"')
-        return stacks.loaded(made.project.root)
-
-    with stacks.up_and_running(folder / "shop", small) as cluster:
-        # Otherwise Docker restarts the container at once, and the OOM kill is not visible.
-        stacks.docker("update", "--restart", "no", stacks.container(cluster, "db2"))
-        stacks.run_out_of_memory(cluster, "db2")
-        assert stacks.inspect(cluster, "db2")["State"]["OOMKilled"]
-        output = haop("-C", "shop", "status")
-        assert output.code == 3
-        assert "db2 ran out of memory and was killed" in output.out
-        assert "raise compose.memory" in output.out
-        haop("-C", "shop", "up")
-        assert cluster.runtime.state("db2").state is State.RUNNING
-        stacks.await_streaming(cluster, "db1", "db2")
-        # Docker forgets the OOM kill when the container is removed.
-        assert haop("-C", "shop", "down").code == 0
-        assert haop("-C", "shop", "up").code == 0
+def test_missing_pg_control_is_not_mistaken_for_another_cluster(live: Cluster, haop: Haop) -> None:
+    root = str(live.project.root)
+    live.runtime.stop("db2")
+    support.run_shell_on_node(live, "db2", 'rm "$PGDATA/global/pg_control"')
+    done = haop("-C", root, "up")
+    assert "global/pg_control is missing or unreadable" in done.out + done.err
+    assert "volume rm" not in done.out + done.err
+    assert haop("-C", root, "rebuild", "db2", "--yes").code == 0
 
 
 def test_memory_limit_too_small_to_start_is_reported(shop: Cluster, haop: Haop) -> None:

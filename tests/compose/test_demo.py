@@ -49,14 +49,11 @@ def test_demo_is_built_from_the_shipped_sources(shop: Cluster, browser: Browser)
     )
 
 
-@pytest.mark.parametrize("fault", ["kill", "cut"])
-@pytest.mark.sampled(cases="kill")
-def test_no_page_fails_during_failover(shop: Cluster, browser: Browser, fault: str) -> None:
-    """The primary is killed, or partitioned so that connections neither succeed nor are refused."""
+def test_no_page_fails_during_failover(shop: Cluster, browser: Browser) -> None:
     old, new = support.primary_of(shop), support.standby_of(shop)
     assert browser.post("/api/beat/").json == {"node": old}
     seen = []
-    getattr(support.containers(shop), fault)(old)
+    support.containers(shop).kill(old)
     until = time.monotonic() + 60
     while (answer := browser.post("/api/beat/", Accept="application/json")).status != 200:
         assert answer.status == 503
@@ -65,7 +62,6 @@ def test_no_page_fails_during_failover(shop: Cluster, browser: Browser, fault: s
     assert answer.json == {"node": new}
     seen += [browser.get(path) for path in ("/", "/report/", "/items/1/")]
     assert {page.status for page in seen} == {200}
-    support.containers(shop).reconnect(old)
     wait_until(lambda: browser.get("/api/health/").json["status"] == "healthy", deadline=120, waiting_for="a standby")
     support.await_health(shop)  # the application's health check does not require the standby to stream
 

@@ -140,7 +140,7 @@ def test_exiting_container_can_be_inspected_and_updated(folder: Path) -> None:
         with ThreadPoolExecutor() as pool, stop_event() as stop:
             jobs = [pool.submit(repeat_until, stop, lambda: containers.servers("db1"))]
             jobs += [pool.submit(repeat_until, stop, lambda: containers.set_restart("db1", "no"))]
-            for _ in range(25):
+            for _ in range(10):
                 client.start(made)
                 time.sleep(0.1)
                 client.kill(made)

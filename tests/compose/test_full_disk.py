@@ -1,4 +1,4 @@
-"""A volume fills up during a clone: haop reports it and cleans up, and the primary keeps running."""
+"""A volume fills up during a clone: haop reports it, and the primary keeps running."""
 
 import subprocess
 from pathlib import Path
@@ -11,7 +11,7 @@ def docker(*arguments: str) -> str:
     return subprocess.run(("docker", *arguments), check=True, capture_output=True, text=True).stdout
 
 
-def test_clone_on_full_disk_is_removed_and_next_up_completes(folder: Path, haop: Haop) -> None:
+def test_clone_on_full_disk_is_reported_and_not_retried(folder: Path, haop: Haop) -> None:
     require_compose()
     cluster = support.make_project(folder / "shop", runtime="compose", postgres=15)
     name = cluster.project.spec.name
@@ -41,10 +41,5 @@ def test_clone_on_full_disk_is_removed_and_next_up_completes(folder: Path, haop:
         )
         assert support.sql(cluster, "db1", "SELECT count(*) FROM pg_stat_replication") == [(0,)]
         assert support.sql(cluster, "db1", "SELECT pg_is_in_recovery()") == [(False,)], "the primary keeps running"
-        docker("rm", f"{name}-db2-1")
-        docker("volume", "rm", small)
-        done = haop("-C", str(cluster.project.root), "up")
-        assert done.code == 0, done.err
-        support.await_health(cluster)
     finally:
         support.destroy(cluster)

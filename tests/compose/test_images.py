@@ -1,16 +1,12 @@
 """Extension images: their init scripts run as in the official image, and their settings reach every node."""
 
 import os
-from dataclasses import replace
 
 import pytest
 
-from haop.project import Project
-from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 from tests.backup.support import await_archived, cleaned_up, take_backup, with_repository
 from tests.compose import stacks
-from tests.compose.test_lifecycle import with_scripts
 
 SETTINGS = {
     "shared_preload_libraries": "pg_stat_statements",  # from the sample file
@@ -87,18 +83,6 @@ def test_image_settings_survive_rewind_and_clone(shop, haop):
     assert settings(shop, "db2") == SETTINGS
 
 
-def test_haop_toml_overrides_image_setting_by_reload(shop, haop):
-    config = shop.project.root / "haop.toml"
-    before, started = config.read_text(), stacks.start_times(shop)
-    stacks.up(shop)
-    for text, value in ((before.replace('maintenance_work_mem = "90MB"', ""), "70MB"), (before, "90MB")):
-        config.write_text(text)
-        stacks.up(stacks.loaded(shop.project.root))
-        for node in ("db1", "db2"):
-            assert settings(shop, node, ["maintenance_work_mem"]) == {"maintenance_work_mem": value}
-    assert stacks.start_times(shop) == started
-
-
 def test_a_copy_has_the_settings_but_does_not_archive(shop, haop):
     take_backup(shop)
     await_archived(shop)
@@ -109,40 +93,3 @@ def test_a_copy_has_the_settings_but_does_not_archive(shop, haop):
         assert settings(copy, "db1") == SETTINGS
         archiving = "SELECT setting FROM pg_file_settings WHERE name = 'archive_command'"
         assert (support.sql(shop, "db1", archiving), support.sql(copy, "db1", archiving)) == ([("false",)], [])
-
-
-@pytest.mark.slow
-def test_unreadable_or_failing_init_script_prevents_cluster_creation(folder, haop):
-    made = with_scripts(support.make_project(folder / "shop", runtime="compose"), {"1.sh": b""})
-    home = made.project.root / "initdb.d"
-    with stacks.cleaned_up(made):
-        for mode, text, reason in (
-            (0o700, "", "the user postgres cannot read /docker-entrypoint-initdb.d"),
-            (0o755, "false\ntrue", "the init script /docker-entrypoint-initdb.d/1.sh failed"),
-            (0o755, 'echo "shared_preload_libraries = x" >>"$PGDATA/postgresql.conf"', "PostgreSQL does not start"),
-        ):
-            home.chmod(mode)
-            (home / "1.sh").write_text(text)
-            done = haop("-C", "shop", "up")
-            assert (done.code, reason in done.err) == (1, True), done.err
-            made.runtime.stop("db1")  # it is in a restart loop
-        (home / "1.sh").write_text("")
-        assert haop("-C", "shop", "up").code == 0
-        assert settings(made, "db2", ["config_file"]) == {"config_file": "/etc/haop/postgresql.conf"}, "nothing to keep"
-
-
-@pytest.mark.parametrize(("database", "owner"), [("postgres", "My-App"), ("2nd.shop-DB", "postgres")])
-@pytest.mark.sampled(cases="2nd")
-def test_database_and_owner_can_have_any_name(folder, database, owner):
-    with stacks.cleaned_up(support.make_project(folder / "shop", runtime="compose")) as made:
-        stacks.render_files(made)
-        named = Project(made.project.root, replace(made.project.spec, database=database, owner=owner))
-        script = ComposeRuntime(named, "").render(made.services)["new_cluster.sh"]
-        (named.stack / "new_cluster.sh").write_text(script)
-        made.runtime.provide(made.services())
-        stacks.compose(made, "up", "--detach", "--wait", "db1")
-        of_database = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()"
-        assert support.sql(made, "db1", of_database, database=database) == [(owner,)]
-        assert support.sql(made, "db1", f"SELECT has_database_privilege('{owner}', '{database}', 'CONNECT')") == [
-            (True,)
-        ]

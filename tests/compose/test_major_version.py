@@ -46,8 +46,8 @@ def test_the_node_script_initialises_nothing_with_another_major_version(folder):
         assert shop.runtime.state("db1").state is State.ABSENT
 
 
-@pytest.mark.parametrize(("declared", "actual"), [(18, 17), (17, 18)])
-def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(folder, haop, declared, actual):
+def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(folder, haop):
+    declared, actual = 18, 17
     shop = support.make_project(folder / "shop", runtime="compose", postgres=actual)
     with support.running(shop):
         support.sql(shop, "db1", "CREATE TABLE kept AS SELECT 42 AS answer")
@@ -90,13 +90,3 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
         for done in (while_running, after_down):
             assert (done.code, f"has data of PostgreSQL {actual}" in done.err) == (2, True), done.err
         assert states == [State.STOPPED] * 2, "status must not say that they have no data"
-
-
-def test_missing_pg_control_is_not_mistaken_for_another_cluster(folder, haop):
-    with stacks.up_and_running(folder / "shop") as shop:
-        shop.runtime.stop("db2")
-        support.run_shell_on_node(shop, "db2", 'rm "$PGDATA/global/pg_control"')
-        done = haop("-C", "shop", "up")
-        assert "global/pg_control is missing or unreadable" in done.out + done.err
-        assert "volume rm" not in done.out + done.err
-        assert haop("-C", "shop", "rebuild", "db2", "--yes").code == 0

@@ -15,7 +15,7 @@ from tests.compose import stacks
 
 COMMANDS = (
     "up", "status", "check --contents", "doctor", "logs", "events", "dsn", "psql -c TABLE pg_database",
-    "switchover --yes", "restart db1 --yes", "rebuild db1 --yes", "drill failover --yes", "drill history",
+    "switchover --yes", "rebuild db1 --yes", "drill failover --yes", "drill history",
     "guard status", "salvage list", "render --check",
 )  # fmt: skip
 

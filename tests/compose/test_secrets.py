@@ -248,9 +248,10 @@ TOKEN = "${{POSTGRES_PASSWORD}}"
 """
 
 
-@pytest.mark.parametrize("web", ["", "files", "env"], ids=["no-web", "web-files", "web-env"])
-@pytest.mark.parametrize("redis", ["true", "false"], ids=["redis", "no-redis"])
-@pytest.mark.parametrize("nodes", [NODES_AT_LEAST, 3, NODES_AT_MOST])
+@pytest.mark.parametrize(
+    ("nodes", "redis", "web"),
+    [(NODES_AT_LEAST, "false", ""), (3, "true", "files"), (3, "false", "env"), (NODES_AT_MOST, "true", "env")],
+)
 def test_compose_accepts_what_is_rendered_with_every_key_set(folder: Path, nodes: int, redis: str, web: str) -> None:
     root = initialise(folder / "shop", InitOptions(runtime="compose", nodes=nodes, first_port=20000)).project.root
     toml = (root / "haop.toml").read_text().partition("\n[compose]")[0] + OPTIONS.format(redis=redis)
@@ -285,6 +286,8 @@ def test_root_follows_no_symlink_planted_by_postgres(shop: Cluster) -> None:
 def test_redis_client_cannot_disable_authentication(shop: Cluster) -> None:
     """Nor can the client disable persistence or shut Redis down."""
     port, password = shop.project.spec.sidecars["redis"].port, shop.secrets.values["REDIS_PASSWORD"]
+    with redis.Redis(port=port) as stranger, pytest.raises(redis.exceptions.AuthenticationError):
+        stranger.ping()
     with redis.Redis(port=port, password=password) as client:
         assert client.set("a", 1)
         for refused in (
@@ -345,6 +348,13 @@ def test_orphan_that_fails_or_is_killed_does_not_crash_the_server(shop: Cluster)
         orphans = "(sh -c 'sleep 0.2; exit 2' &); (sh -c 'sleep 0.2; kill -9 $$' &); sleep 1"
         stacks.execute(shop, "db1", orphans)
         assert session.execute("SELECT 1").fetchall() == [(1,)]
+
+
+def test_only_named_volumes_are_writable(shop: Cluster) -> None:
+    name = shop.project.spec.name
+    for service in stacks.services(shop):
+        mounts = {each["Name"] for each in stacks.inspect(shop, service)["Mounts"] if each["RW"]}
+        assert mounts == {f"{name}_{service}", *(() if service == "redis" else (f"{name}_cluster",))}
 
 
 def test_restart_policy_stop_signal_and_log_rotation(shop: Cluster) -> None:

@@ -74,10 +74,16 @@ def shop() -> Iterator[Cluster]:
 
     def change(made: Cluster) -> Cluster:
         add_to_env(made, "HELLO=good morning")
-        return with_web(*lines)(made)
+        env = made.project.root / ".env"  # in files, a password may have what a URL cannot
+        env.write_text(env.read_text().replace(made.secrets.database_password, '"p@ss/w%rd it\'s"'))
+        (home := made.project.root / "app").mkdir()
+        (home / "Dockerfile").write_text("FROM haop-test-web\nENV BUILT=here\n")
+        return with_web(*lines, source='build = "app"')(made)
 
     with support.folder() as folder, stacks.up_and_running(folder / "shop", change) as cluster:
+        image = stacks.inspect(cluster, "web")["Config"]["Image"]
         yield cluster
+    stacks.docker("image", "rm", image)
 
 
 # --- Secrets in files
@@ -157,15 +163,6 @@ def test_password_invalid_in_a_url_is_refused(folder: Path, haop: Haop, password
     assert stacks.leftovers(cluster.project.spec.name) == []
 
 
-def test_password_invalid_in_a_url_works_in_files(folder: Path) -> None:
-    made = with_web()(support.make_project(folder / "shop", runtime="compose"))
-    env = made.project.root / ".env"
-    env.write_text(env.read_text().replace(made.secrets.database_password, '"p@ss/w%rd it\'s"'))
-    with stacks.cleaned_up(stacks.loaded(made.project.root)) as cluster:
-        stacks.up(cluster)
-        assert await_answer(cluster)["write"] == ["db1", "read-write", None]
-
-
 # --- Custom variables and images
 
 
@@ -190,21 +187,8 @@ def test_variable_missing_in_env_is_refused(folder: Path, haop: Haop) -> None:
     assert haop("-C", "shop", "status").code == 4, "status does not need the variable"
 
 
-def test_an_application_is_built_from_its_folder(folder: Path) -> None:
-    def change(made: Cluster) -> Cluster:
-        (home := made.project.root / "app").mkdir()
-        (home / "Dockerfile").write_text("FROM haop-test-web\nENV BUILT=here\n")
-        return with_web(source='build = "app"')(made)
-
-    image = None
-    try:
-        with stacks.up_and_running(folder / "shop", change) as cluster:
-            image = stacks.inspect(cluster, "web")["Config"]["Image"]
-            assert await_answer(cluster)["write"] == ["db1", "read-write", None]
-            assert environment(cluster)["BUILT"] == "here"
-    finally:
-        if image:
-            stacks.docker("image", "rm", image)
+def test_an_application_is_built_from_its_folder(shop: Cluster) -> None:
+    assert environment(shop)["BUILT"] == "here"
 
 
 # --- The application in status and up

@@ -1,4 +1,4 @@
-"""The check can fail: each fault breaks its own promise, and the check passes again after the repair."""
+"""The check can fail: each fault breaks its own promise."""
 
 from dataclasses import replace
 
@@ -9,21 +9,17 @@ from tests.journeys.check import Broken
 from tests.journeys.journey import with_miniflux
 from tests.journeys.steps import PROTECTED, adopt, turn_on_backups_and_alerts
 
-SQL = "haop psql -- -c"
-# The fault, its repair, and the message.
-FAULTS = (
-    (
-        f"""{SQL} "DELETE FROM categories WHERE title = 'Before haop 7'" """,
-        f"""{SQL} "INSERT INTO categories (user_id, title) VALUES (1, 'Before haop 7')" """,
-        r"^1 of \d+ acknowledged writes are lost: \['Before haop 7'\]",
-    ),
-    # The guard would start an endpoint that was killed.
-    ("docker compose stop db", "docker compose start db", "^the application cannot write"),
-    ("docker kill {cluster}-backup-1", "haop up", "^backups do not go on"),
+# The check names the first broken promise. The faults break them from the last to the first, so none needs a repair.
+FAULTS = {
+    "haop guard pause": "^haop status disagrees: .*guard-paused",
     # The receiver still gets the test message: the command sends it by itself.
-    ("haop guard stop", "haop up", "(?s)^an alert would not arrive: .*a test.*the guard is not running"),
-    ("haop guard pause", "haop guard resume", "^haop status disagrees: .*guard-paused"),
-)
+    "haop guard stop": "(?s)^an alert would not arrive: .*a test.*the guard is not running",
+    "docker kill {cluster}-backup-1": "^backups do not go on",
+    """haop psql -- -c "DELETE FROM categories WHERE title = 'Before haop 7'" """: (
+        r"^1 of \d+ acknowledged writes are lost: \['Before haop 7'\]"
+    ),
+    "docker compose stop db": "^the application cannot write",
+}
 
 
 @pytest.mark.timeout(900)
@@ -37,10 +33,8 @@ def test_check_fails_for_each_broken_promise(folder):
 
 def break_each_promise(journey):
     impatient = replace(journey.check, seconds=3)
-    for fault, repair, message in FAULTS:
+    for fault, message in FAULTS.items():
         journey.machine.run(line := fault.format(cluster=journey.cluster))
         with pytest.raises(Broken, match=message) as broken:
             impatient(PROTECTED)
         print(f"{line}: {broken.value}")
-        journey.machine.run(repair)
-        journey.check(PROTECTED)

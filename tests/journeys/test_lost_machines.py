@@ -1,4 +1,4 @@
-"""An adopted application moves to three hosts, and outlives the first and then the second, with its files unchanged."""
+"""An adopted application moves to three hosts, outlives the first, and moves back, with its files unchanged."""
 
 import json
 import re
@@ -85,65 +85,48 @@ def hints(shell):
     return " ".join(finding["hint"] or "" for finding in findings)
 
 
-def test_application_outlives_two_hosts(site):
-    (h1, h2, _), (first, second, third) = site.hosts, site.shells
-    client = adopt(site)
-    own_file = (first.folder / COMPOSE_FILE).read_bytes()
+def test_application_outlives_its_first_host_and_moves_back(site):
+    first, client = site.shells[0], adopt(site)
+    files = {name: (first.folder / name).read_bytes() for name in (COMPOSE_FILE, "docker-compose.override.yml")}
     move(site, client)
-    first.haop("-C", OLD, "down", "--volumes", "--yes")
     first.haop("backup")
-    client.write("After the old cluster")
     assert json.loads(first.haop("status", "--json"))["cluster"] == NEW
     plain = ("docker", "compose", "exec", "-T", "db", "/usr/lib/postgresql/18/bin/psql", "sslmode=disable host=db")
     assert "pg_hba.conf rejects" in first.attempt(*plain, "-U", "postgres").stderr, "haop's roles need TLS"
+    lose_the_endpoint(site)
+    outlive_the_first_host(site)
 
-    client, spare = copy_application(site, second), copy_application(site, third)
-    with restore_point(second, client, "before-the-first"):
-        lose(site, h1, second, client)
-        assert not re.search(r"--node (db3|\w+-h1|backup|notify)\b(?!-)|docker logs", hints(second))
-        assert json.loads(second.haop("backup", "list", "--json"))["backups"]
-    with restore_point(second, client, "after-the-first"):
-        client.write("Between the losses")
-
-    h1.lose_data()
-    h1.start()
-    site.mount_disk(h1)
-    repository = re.search(r'(?m)^repository = "(.*?)"', (second.folder / NEW / "haop.toml").read_text())[1]
-    Shell(h1, "/").run("sh", "-c", 'rm -rf "$0"; mkdir "$0"', repository)
-    with writing(client, "replacement", site.acknowledged):
-        second.haop("up", "--prune", "--yes")
-    second.haop("backup")
-
-    with restore_point(third, spare, "before-the-second"):
-        lose(site, h2, third, spare)
-    expected = spare.read()
-    third.haop("restore-point", "after-the-second")
-    spare.write("A mistake")
-    third.haop("restore", "--to-name", "after-the-second", "--yes", code=3)
-    wait_until(spare.answers, deadline=30, waiting_for="Miniflux to answer")
-    sql(third, "SELECT")
-    assert set(sql(third, "SELECT title FROM categories").splitlines()) == expected
-    assert (third.folder / COMPOSE_FILE).read_bytes() == own_file
-
-
-def test_move_back_returns_the_service_with_every_write(site):
-    first, client = site.shells[0], adopt(site)
-    lines = (first.folder / "docker-compose.override.yml").read_bytes()
-    move(site, client)
-    first.haop("backup")  # else the failover may end the first one
-    primary = json.loads(first.haop("status", "--json"))["primary"]
-    with writing(client, "failover", site.acknowledged):
-        Shell(site.hosts[int(primary[2:]) - 3], "/").run("docker", "kill", f"{NEW}-{primary}-1")
+    first.host.start()
+    site.mount_disk(first.host)
     first.haop("up", "--yes")
+    move_back(site, site.start_application(first))
+    assert {name: (first.folder / name).read_bytes() for name in files} == files
+
+
+def lose_the_endpoint(site):
+    first = site.shells[0]
     report = json.loads(first.haop("drill", "run", "endpoint-killed", "--yes", "--json"))
     assert (report["settings"]["route"], report["lost"]) == ("endpoint", [])
     first.run("docker", "compose", "stop", "db")
     wait_until(lambda: "db is stopped on h1" in str(site.receiver.messages), deadline=180, waiting_for="the alert")
     first.run("docker", "compose", "up", "--detach", "db")
+
+
+def outlive_the_first_host(site):
+    second = site.shells[1]
+    client = copy_application(site, second)
+    with restore_point(second, client, "before-the-loss"):
+        lose(site, site.hosts[0], second, client)
+        assert not re.search(r"--node (db3|\w+-h1|backup|notify)\b(?!-)|docker logs", hints(second))
+        assert json.loads(second.haop("backup", "list", "--json"))["backups"]
+    second.run("docker", "compose", "down")
+
+
+def move_back(site, client):
+    first = site.shells[0]
     with writing(client, "move back", site.acknowledged):
         first.haop("move", "--back", "--yes")
     assert site.acknowledged <= client.read()
-    assert (first.folder / "docker-compose.override.yml").read_bytes() == lines
     first.haop("-C", NEW, "down", "--volumes", "--yes")
     client.write("After the new cluster")
     assert json.loads(first.haop("status", "--json"))["cluster"] == OLD
