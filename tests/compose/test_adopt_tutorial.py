@@ -29,7 +29,6 @@ ANSWERS = {"Address for alerts": "", "Folder for": "", "[Y/n]": "y", "[y/N]": "y
 
 @pytest.mark.usefixtures("default_ports")
 @pytest.mark.timeout(600)
-@pytest.mark.ci
 def test_the_adoption_tutorial_runs_as_printed(haop: Haop, folder: Path) -> None:
     """Its steps and the way back. The sections after that need other stacks, and have tests of their own."""
     commands = commands_in((ROOT / "docs" / "adopt.md").read_text())

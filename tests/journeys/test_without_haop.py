@@ -28,7 +28,6 @@ ROOT = Path(__file__).parents[2]
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.ci
 def test_stack_survives_without_haop_and_its_folder(folder):
     require_hosts()
     with lab.hosts(1, images(), DOCKERD) as (host,), Receiver(host.gateway).running() as receiver:
