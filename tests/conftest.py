@@ -33,7 +33,6 @@ MAJORS = (OLDEST, NEWEST)
 RUNTIMES = ("local", "compose")
 # For a test whose code differs between the versions; others have only the newest.
 both_majors = pytest.mark.parametrize("major", MAJORS, ids="pg{}".format, indirect=True)
-SOAK = bool(os.environ.get("HAOP_SOAK"))
 REQUIRED = set(filter(None, os.environ.get("HAOP_REQUIRE", "").split(",")))
 
 

@@ -16,37 +16,20 @@ import tempfile
 import threading
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple
 from unittest.mock import patch
 
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 
-START = "start"  # the point at which the command begins
-VERIFIED = "after verify: every standby"  # the last step of every command that starts a cluster
 INJECTED = "an injected error"
 _ERROR, _LASTING_ERROR = "error", "lasting error"  # in place of a signal
 _STEP = "haop.cli.output.console.Steps.step"
 _SECONDS = 240
 
 
-class Timer(NamedTuple):
-    """A delay in seconds after a failure point."""
-
-    seconds: float
-    since: str = START
-
-    def __str__(self):
-        return f"{self.seconds:.2f} s after '{self.since}'"
-
-
-def interrupt(arguments, at, *, number=signal.SIGKILL, sooner=None):
-    """Run haop until the signal has terminated it at that point; returns its output.
-
-    With `sooner`, a `Timer`, the signal comes when the timer expires, or at the point if that is earlier. So a random
-    delay cannot outlast the command.
-    """
-    with _started(arguments, at, number, sooner) as (process, reached):
+def interrupt(arguments, at, *, number=signal.SIGKILL):
+    """Run haop until the signal has terminated it at that point; returns its output."""
+    with _started(arguments, at, number) as (process, reached):
         output, _ = process.communicate(timeout=_SECONDS)
         assert reached(), f"haop ended with {process.returncode} and never got to '{at}':\n{output}"
         assert process.returncode == (-number if number is signal.SIGKILL else 130), output
@@ -56,7 +39,7 @@ def interrupt(arguments, at, *, number=signal.SIGKILL, sooner=None):
 
 def fail(arguments, at, *, lasting=False):
     """Run haop, which gets an error at that point; with `lasting`, whenever it is there. Returns its last line."""
-    with _started(arguments, at, _LASTING_ERROR if lasting else _ERROR, None) as (process, reached):
+    with _started(arguments, at, _LASTING_ERROR if lasting else _ERROR) as (process, reached):
         output, _ = process.communicate(timeout=_SECONDS)
         print(f"error {at}; its output:\n{output}")
         assert (reached(), process.returncode, INJECTED in output, "Traceback" in output) == (at, 1, True, False)
@@ -64,9 +47,9 @@ def fail(arguments, at, *, lasting=False):
 
 
 @contextmanager
-def suspended(arguments, at, *, sooner=None):
-    """The process of a command that has stopped at that point, see `interrupt`. SIGCONT resumes it."""
-    with _started(arguments, at, signal.SIGSTOP, sooner) as (process, reached):
+def suspended(arguments, at):
+    """The process of a command that has stopped at that point. SIGCONT resumes it."""
+    with _started(arguments, at, signal.SIGSTOP) as (process, reached):
         stopped = os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT).si_code == os.CLD_STOPPED
         assert stopped, f"haop never got to '{at}':\n{process.communicate()[0]}"
         print(f"suspended {reached()}")
@@ -84,9 +67,9 @@ def when_unlocked(haop, *arguments):
 
 
 @contextmanager
-def _started(arguments, at, number, sooner):
+def _started(arguments, at, number):
     with tempfile.NamedTemporaryFile("r") as record:
-        argv = (sys.executable, "-P", __file__, json.dumps([record.name, at, number, sooner]), *map(str, arguments))
+        argv = (sys.executable, "-P", __file__, json.dumps([record.name, at, number]), *map(str, arguments))
         with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
             try:
                 yield process, Path(record.name).read_text
@@ -126,24 +109,17 @@ def _hook(point, act):
 def _main():
     from haop.cli.app import main
 
-    record, at, number, sooner = json.loads(sys.argv.pop(1))
+    record, at, number = json.loads(sys.argv.pop(1))
     once = threading.Lock()
 
-    def inject(where):
+    def inject():
         if once.acquire(blocking=False) or number == _LASTING_ERROR:
-            Path(record).write_text(str(where))
+            Path(record).write_text(at)
             if number in {_ERROR, _LASTING_ERROR}:
                 raise HaopError(INJECTED)
             os.kill(os.getpid(), number)
 
-    def start_timer():
-        timer = threading.Timer(sooner.seconds, inject, [sooner])
-        timer.daemon = True
-        timer.start()
-
-    _hook(at, lambda: inject(at))
-    if sooner := sooner and Timer(*sooner):
-        start_timer() if sooner.since == START else _hook(sooner.since, start_timer)
+    _hook(at, inject)
     main()
 
 

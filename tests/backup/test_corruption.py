@@ -150,7 +150,17 @@ def corrupt_record(path, at):
     write_compressed(path, data)
 
 
-def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop):
+def zero_remaining_records(path, at):
+    data = decompressed(path)
+    write_compressed(path, data[: at - 30] + bytes(len(data) - at + 30))
+
+
+def delete_segment(path, _):
+    path.unlink()
+
+
+@pytest.mark.parametrize("damage", [corrupt_record, zero_remaining_records, delete_segment])
+def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop, damage):
     take_backup(shared, full=True)
     add_row(shared)
     before = rows(shared)
@@ -160,7 +170,7 @@ def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop)
     name = switch_wal(shared)
     add_row(shared)
     with repaired(await_compressed(shared, name)) as path:
-        corrupt_record(path, at)
+        damage(path, at)
         with pytest.raises(Refused, match=f"WAL segment {name} is (damaged|missing)") as refused:
             restored_rows(shared, Target())
         assert "--accept-loss" in refused.value.hint
@@ -172,7 +182,8 @@ def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop)
     assert restored_rows(shared, Target()) == rows(shared)
 
 
-def test_partial_wal_segment_without_its_end_is_reported(shared, haop):
+@pytest.mark.parametrize("zeroed", [False, True], ids=["a-byte", "its-end"])
+def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
     take_backup(shared, full=True)
     add_row(shared)
     before, lsn = rows(shared), Lsn.parse(current_lsn(shared))
@@ -184,11 +195,14 @@ def test_partial_wal_segment_without_its_end_is_reported(shared, haop):
         shared.runtime.stop(node)
     with repaired(path):
         at = lsn.position % 2**24
-        path.write_bytes(path.read_bytes()[:at].ljust(2**24, b"\0"))
+        if zeroed:
+            path.write_bytes(path.read_bytes()[:at].ljust(2**24, b"\0"))
+        else:
+            flip_byte(path, at + 30)
         done = run(haop, shared, "backup", "verify")
         assert done.code == 3, done
-        assert "the archive had WAL until" in done.err
-        place = shared.project.root.with_name(f"copy-{os.getpid()}")
+        assert ("the archive had WAL until" if zeroed else f"segment {path.stem} is damaged") in done.err
+        place = shared.project.root.with_name(f"copy-{os.getpid()}-{zeroed}".lower())
         copy = ("copy", str(place), f"--first-port={support.free_ports(2)}")
         done = run(haop, shared, *copy)
         assert (done.code, "--accept-loss" in done.err, place.exists()) == (2, True, False), done

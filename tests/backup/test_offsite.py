@@ -249,6 +249,19 @@ def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
         assert not (copy.project.state / "fetched").exists()
 
 
+def test_emptied_offsite_store_is_refilled_at_the_next_start(shop, store, haop):
+    start_offsite(haop, shop)
+    sync_offsite(shop)
+    store.bucket.object_versions.delete()
+    assert sync_offsite(shop).offsite_synced_at
+
+    def backups():
+        lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
+        return [(line["line"], len(line["backups"])) for line in lines]
+
+    wait_until(lambda: backups() == [("original", 1)], deadline=120, pause=5, waiting_for="the next copy")
+
+
 def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: Store, haop: Haop) -> None:
     env = shop.project.root / ".env"
     start_offsite(haop, shop)

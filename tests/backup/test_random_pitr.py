@@ -196,17 +196,18 @@ class History:
             file.unlink()
 
 
-@pytest.mark.parametrize("seed", range(40))
-@pytest.mark.soak
-def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, folder, haop):
+@pytest.mark.parametrize(
+    ("seed", "length"), [(1619, 4), *(pytest.param(seed, 9, marks=pytest.mark.soak) for seed in range(40))]
+)
+def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):
     rng = random.Random(seed)
-    events = rng.choices(EVENTS, k=9)
+    events = rng.choices(EVENTS, k=length)
     with ExitStack() as stack:
         if "full_disk" in events:
             if problem := skip_reason():
                 pytest.skip(problem)
             stack.enter_context(small_folder(folder / "backups"))
-        made = support.make_project(folder / "shop", postgres=require(15 if seed % 2 else 18))
+        made = support.make_project(folder / "shop", postgres=require(18 if seed % 2 else 15))
         cluster = with_repository(made, folder / "backups", 'times = []\nkeep = "1s"\naccept_same_disk = true')
         history = History(stack.enter_context(support.running(cluster)), haop, rng)
         history.write()

@@ -91,6 +91,16 @@ def test_restore_with_invalid_database_replaces_nothing(shared, haop):
     assert not support.run_shell_on_node(shared, support.primary_of(shared), 'ls -d "$PGDATA".restored || true')
 
 
+def test_very_long_wal_record_is_not_reported_as_corrupt(shared):
+    take_backup(shared)
+    for row in range(250, 257):
+        write(shared, row, row)
+        switch_wal(shared)
+    query(shared, "SELECT pg_logical_emit_message(true, 'long', repeat('x', 150 * 1024 * 1024))")
+    write(shared, 260, 260)
+    assert restored_rows(shared, Target()) == rows(shared)
+
+
 def prepared_and_committed(cluster, row):
     query(cluster, f"BEGIN; INSERT INTO ledger VALUES ({row}); PREPARE TRANSACTION 'two-phase'")
     query(cluster, "COMMIT PREPARED 'two-phase'")

@@ -75,16 +75,16 @@ def rows_of_copy(haop, cluster, command):
         return copy.project.spec.postgres, rows(copy)
 
 
-def test_both_histories_stay_restorable(runtime, haop):
+def test_both_histories_stay_restorable(runtime, haop, store):  # noqa: F811
     with shop(runtime, haop) as (first, run):
-        old = first
+        sync_offsite(old := with_store(first, run, store))
         where = ("-C", str(old.project.root))
         write(old, 11, 20)
         moment = time_between_commits()
         write(old, 21, 30)
         new = run(*upgrade(runtime))
         write(new, 31, 40)
-        assert backup_findings(new) == set()
+        sync_all(new)
         assert restored_rows(new, Target()) == {*range(1, 41)}
         found = listed(haop, new)
         (before,) = found["former"]
@@ -105,12 +105,18 @@ def test_both_histories_stay_restorable(runtime, haop):
 
         old = run("upgrade", "--back", "--yes")
         write(old, 41, 50)
-        assert backup_findings(old) == set()
+        sync_all(old)
         assert restored_rows(old, Target()) == {*range(1, 31), *range(41, 51)}
         assert listed(haop, old)["backups"] == before["backups"]
         command = haop(*where, "backup", "list").out.partition("to restore it: ")[2]
         command += f" --pg-bindir {bindir}" if (bindir := programs(runtime, NEW).bindir) else ""
         assert rows_of_copy(haop, old, command) == (NEW, {*range(1, 41)})
+
+        for version in store.bucket.object_versions.all():  # as a lifecycle rule does; else deleted files are listed
+            if not version.is_latest:
+                version.delete()
+        lose_machine(old, run)
+        assert rows(run("up", "--from-backup", "--yes")) == {*range(1, 31), *range(41, 51)}
 
 
 def with_store(cluster, run, store):  # noqa: F811

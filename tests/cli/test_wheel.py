@@ -1,6 +1,7 @@
-"""The built wheels work in a clean virtual environment, like the checkout."""
+"""The built wheel, and an install from a git URL, work in a clean virtual environment, like the checkout."""
 
 import os
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -11,7 +12,8 @@ import pytest
 
 from haop import __version__
 from haop.postgres.binaries import installation
-from tests import support
+from tests import support, terminal
+from tests.cli import test_readme as readme
 
 pytestmark = pytest.mark.usefixtures("default_ports")
 
@@ -81,6 +83,27 @@ def test_wheel_runs_in_a_clean_environment(wheel: Path, workdir: Path) -> None:
         for name in (*files, *runtime_files):
             assert (workdir / runtime / name).stat().st_size > 0
         run_checked(haop, "-C", runtime, "render", "--check", cwd=workdir, HAOP_PG_BINDIR=bindir)
+
+
+@pytest.mark.usefixtures("default_timings")
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_an_installed_haop_runs_the_tour(source: str, folder: Path, request: pytest.FixtureRequest) -> None:
+    """On processes, with the PostgreSQL of the extra `local`. The git URL installs the last commit."""
+    if source == "git" and not (shutil.which("git") and (CHECKOUT / ".git").exists()):
+        pytest.skip("needs git and a clone")
+    url = request.getfixturevalue("wheel").as_uri() if source == "wheel" else f"git+{CHECKOUT.as_uri()}"
+    programs, empty = folder / "venv" / "bin", folder / "empty"
+    run_checked(sys.executable, "-m", "venv", str(programs.parent), cwd=folder)
+    run_checked(str(programs / "pip"), "install", "--quiet", f"haop[local] @ {url}", cwd=folder)
+    environment = readme.environment_with(programs, "local")
+    for name in ("PYTHONPATH", "HAOP_PG_BINDIR"):
+        environment.pop(name, None)
+    empty.mkdir()
+    where = terminal.run("command -v haop; python -c 'import haop; print(haop.__file__)'", empty, environment)
+    assert [line.startswith(str(programs.parent)) for line in where.splitlines()] == [True, True], where
+    with readme.removed_afterwards(empty, environment):
+        readme.assert_tour(readme.run_all(readme.tour(), empty, environment), empty, "local")
 
 
 def test_django_kit_wheel_has_no_cli_dependencies(workdir: Path) -> None:

@@ -122,11 +122,17 @@ def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
     assert_follows(pair, "after the restore")
 
 
-def test_one_command_ends_the_relation(pair):
-    pair.second.haop("follow", "--stop", "--yes")
+def end_relation(pair, machine):
+    machine.haop("follow", "--stop", "--yes")
     pair.second.await_finding("follower-ended")
     wait_until(lambda: not slots(pair.first), deadline=30, waiting_for="the slots to be dropped")
     pair.first.await_finding(None)
     assert pair.second.notes() == pair.first.notes()
+
+
+def test_one_command_ends_the_relation(pair):
+    """Last: the relation stays ended."""
+    end_relation(pair, pair.second)
     pair.follow()
     assert_follows(pair, "followed again")
+    end_relation(pair, pair.first)

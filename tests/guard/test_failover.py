@@ -68,6 +68,17 @@ def test_failover_loses_no_acknowledged_write(shop: Cluster, fault: Callable[[Cl
     assert "fenced" in events(shop, "guard failover")[-1] or fault is delete_data  # no data directory is left to fence
 
 
+@pytest.mark.runtimes("compose")  # a process has no container
+def test_removed_container_triggers_failover(shop: Cluster) -> None:
+    old = support.primary_of(shop)
+    with clients(shop) as writers:
+        stacks.docker("rm", "--force", stacks.container(shop, old))
+        await_primary(shop, but=old)
+        writers.await_writes()
+        await_healthy(shop)
+    assert not writers.lost()
+
+
 @pytest.mark.ci
 @pytest.mark.runtimes("compose")  # local processes cannot be partitioned
 def test_partitioned_primary_fails_over_without_split_brain(shop: Cluster) -> None:

@@ -28,6 +28,9 @@ def rows(cluster: Cluster) -> set[int]:
 def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> None:
     where, known = ("-C", str(shop.project.root)), rows(shop)
     await_archived(shop)
+    assert haop(*where, "down").code == 0
+    refused = haop(*where, "up", "--from-backup", "--yes")
+    assert (refused.code, "already have data" in refused.err) == (2, True), refused.err
     assert haop(*where, "down", "--volumes", "--yes").code == 0
     plain_up = haop(*where, "up", "--yes")
     assert (plain_up.code, "haop up --from-backup" in plain_up.err) == (2, True), plain_up.err

@@ -1,6 +1,6 @@
 """A cluster over three hosts, reached by ssh, with real Docker daemons, networks and failures.
 
-A fourth machine is a client at first, and later replaces a host. The last test leaves only one host.
+A fourth machine is a client at first, and later replaces a host.
 """
 
 import json
@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 
 import psycopg
@@ -24,6 +25,8 @@ from haop.model.config.hosts import PACES
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, status
+from haop.operations.up import up
+from haop.project import load
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -242,13 +245,26 @@ def test_only_up_moves_the_backup_service_to_its_new_host(site, tmp_path):
     assert (listed.returncode, f"backup still runs on {first.name}" in listed.stderr) == (2, True)
 
 
-def test_fast_failover_ends_the_lease_of_a_primary_that_only_its_clients_reach(site):
-    config, old = site.root / "haop.toml", site.primary
-    before, others = config.read_text(), sorted(site.nodes.keys() - {old})
+@contextmanager
+def powered_off(site, node, _others):
+    site.machine(node).power_off()
+    try:
+        yield
+    finally:
+        site.machine(node).start()
 
-    def ended_leases():
-        lines = site.cluster.runtime.logs([f"watch-{site.nodes[node]}" for node in others])
-        return sum("its key is deleted" in line.message for line in lines)
+
+def test_fast_failover_ends_the_lease_of_a_primary_that_is_cut_off_or_powered_off(site):
+    """Its clients still reach the one that is cut off."""
+    config = site.root / "haop.toml"
+    before = config.read_text()
+
+    def ended_leases(nodes):
+        logs = (
+            run(("docker", "-H", site.machine(node).engine, "logs", f"{site.name}-watch-{site.nodes[node]}-1"))
+            for node in nodes
+        )
+        return sum((log.stdout + log.stderr).count("its key is deleted") for log in logs)
 
     def has_voters():
         return len(survey.read(site.cluster.engine).last_leader.synchronous) == 2
@@ -256,21 +272,29 @@ def test_fast_failover_ends_the_lease_of_a_primary_that_only_its_clients_reach(s
     def is_cut():
         return any("haop_fence" in on(machine, "nft", "list", "tables").stdout for machine in site.hosts.values())
 
-    set_fast_failover(site.root)
-    try:
-        assert "restart" not in site.ok("up"), "a watcher in its old container would lack NET_ADMIN"
-        assert re.search(r"connect_timeout=2&.*tcp_user_timeout=2000", site.ok("dsn"))
+    def fail_over(fault):
+        old = site.primary
+        others = sorted(site.nodes.keys() - {old})
         wait_until(has_voters, deadline=30, waiting_for="voters")
         time.sleep(PACES["lan"].ttl + 2)  # the watchers end only a key that is a lease old
-        ended = ended_leases()
+        ended = ended_leases(others)
         with Clients(site) as clients:
-            with site.deaf(old, others):
-                wait_until(lambda: ended_leases() > ended, deadline=60, pause=0.5, waiting_for="the end of the lease")
+            with fault(site, old, others):
+                wait_until(
+                    lambda: ended_leases(others) > ended, deadline=60, pause=0.5, waiting_for="the end of the lease"
+                )
                 clients.await_more()
             site.await_health(180)
             assert site.primary in others
             assert (clients.lost(), clients.two_primaries()) == (set(), [])
         wait_until(lambda: not is_cut(), deadline=30, waiting_for="every cut to end")
+
+    set_fast_failover(site.root)
+    try:
+        assert "restart" not in site.ok("up"), "a watcher in its old container would lack NET_ADMIN"
+        assert re.search(r"connect_timeout=2&.*tcp_user_timeout=2000", site.ok("dsn"))
+        fail_over(Site.deaf)
+        fail_over(powered_off)
     finally:
         config.write_text(before)
     site.ok("up", "--yes")
@@ -312,7 +336,7 @@ def test_fourth_host_is_added_and_primarys_host_is_removed(site):
 
 
 @pytest.mark.usefixtures("under_load")
-def test_change_that_risks_etcd_quorum_is_refused(site):
+def test_change_that_risks_etcd_quorum_is_refused_but_the_lost_host_is_replaced(site):
     primary, hosts = site.primary, dict(site.hosts)
     off, replaced = (host for node, host in site.nodes.items() if node != primary)
     site.hosts[replaced] = spare = site.spare()
@@ -323,14 +347,14 @@ def test_change_that_risks_etcd_quorum_is_refused(site):
     hosts[off].power_off()
     assert "majority would be at risk" in site.refused("up", "--yes")
     assert site.containers(spare) == set()
-    hosts[off].start()
-    site.hosts = hosts
+    site.hosts = hosts | {off: spare}
     site.edit()
-    site.await_health()
+    site.ok("up", "--yes", "--prune")
+    assert site.primary == primary
 
 
-def test_last_host_is_promoted_after_quorum_loss(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
-    cluster, machines = lab
+def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(haop: Haop, site: Site) -> None:
+    cluster = site.cluster
     support.await_health(cluster)
     left = support.standby_of(cluster)
     support.sql(cluster, support.primary_of(cluster), "CREATE TABLE last_words AS SELECT 1 AS n", database="shop")
@@ -339,14 +363,20 @@ def test_last_host_is_promoted_after_quorum_loss(haop: Haop, lab: tuple[Cluster,
         deadline=30,
         waiting_for="the last write to arrive",
     )
-    lost = [machine for machine in machines if machine.name != cluster.project.spec.host_of(left)]
+    names = [name for name in site.hosts if name != site.nodes[left]]
+    lost = [site.hosts[name] for name in names]
     for machine in lost:
         machine.power_off()
     refused = haop("-C", str(cluster.project.root), "failover", "--yes")
     assert (refused.code, "etcd has no majority" in refused.err) == (2, True), refused.err
     refused = haop("-C", str(cluster.project.root), "failover", "--accept-loss", "--yes")
     assert (refused.code, "a person's answer" in refused.err) == (2, True), refused.err
-    names = [machine.name for machine in lost]
     assert failover.execute(cluster, None, ignore_event, accept_loss=True, without=names).node == left
     assert "acknowledged the loss" in haop("-C", str(cluster.project.root), "acknowledge").out
     assert support.sql(cluster, left, "SELECT n FROM last_words", database="shop") == [(1,)]
+    for machine in lost:
+        machine.lose_data()
+        machine.start()
+    up(Cluster.of(load(cluster.project.root)), support.Quiet())  # reload: the old object caches the unreachable hosts
+    support.await_health(cluster)
+    assert len(cluster.engine.observe().standbys) == 2

@@ -9,6 +9,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.guard import process
 from haop.operations.up import up
+from haop.pooler.config import Pooler
 from haop.project import guard_hold
 from haop.system import pids
 from haop.system.waiting import wait_until
@@ -18,7 +19,7 @@ from tests.guard.conftest import await_healthy, await_watching
 from tests.pooler.support import answers, await_writes, clients, pooled, pooler_dsn
 from tests.support import Quiet
 
-VICTIMS = ({"haop"}, {"haop", "guard"})
+VICTIMS = ({"haop"}, {"pooler"}, {"haop", "guard"})
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +36,7 @@ def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
     await_watching(shop)
     with clients(pooler_dsn(shop), 5) as writers:
         switch_and_kill(shop, victims)
-        if "guard" not in victims:  # the guard completes the switchover
+        if victims == {"haop"}:  # the guard completes the switchover
             await_writes(writers)
         with guard_hold.hold(shop.project, "up"):
             up(shop, Quiet())
@@ -68,9 +69,11 @@ def switch_and_kill(shop, victims):
     ) as moving:
         if "guard" in victims:
             pids.send_signal(guard.pid, guard.process, signal.SIGKILL)
-        moving.send_signal(signal.SIGKILL)
+        if "pooler" in victims:
+            shop.runtime.kill(Pooler.name)
+        moving.send_signal(signal.SIGKILL if "haop" in victims else signal.SIGCONT)
         output, _ = moving.communicate(timeout=240)
-    assert moving.returncode == -signal.SIGKILL, output
+    assert moving.returncode == (-signal.SIGKILL if "haop" in victims else 0), output
 
 
 def rows(cluster: Cluster) -> int:

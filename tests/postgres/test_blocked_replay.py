@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -14,6 +15,7 @@ from haop.engines import nodes
 from haop.engines.base import Salvage
 from haop.engines.streaming import failover as module
 from haop.engines.streaming import members
+from haop.engines.streaming.guard_actions import start_rejoin
 from haop.engines.streaming.salvage import salvage_wal
 from haop.model.lsn import Lsn
 from haop.model.status import Reachable
@@ -211,3 +213,56 @@ def flushed(cluster: Cluster, primary: str) -> tuple[Lsn, int]:
     found = cluster.engine.observe().node(primary)
     assert isinstance(found, Reachable)
     return found.server.lsn, found.server.timeline
+
+
+def delay(cluster: Cluster, node: str, value: str) -> None:
+    support.sql(cluster, node, f"ALTER SYSTEM SET recovery_min_apply_delay = '{value}'")
+    support.sql(cluster, node, "SELECT pg_reload_conf()")
+
+
+def write_delayed_commit(cluster: Cluster, late: str) -> None:
+    """Commit on the primary, and wait until the delayed standby has received the commit and is delaying it."""
+    support.sql(cluster, support.primary_of(cluster), "SELECT pg_logical_emit_message(true, 'x', 'y')")
+    await_row(cluster, late, STARTUP_WAITS_FOR.format("RecoveryApplyDelay"))
+
+
+def findings_of(cluster: Cluster, node: str) -> dict[str, str]:
+    return {each.code: each.message for each in status.observe(cluster).findings if each.node == node}
+
+
+def test_delayed_standby_does_not_block_commands(folder: Path, runtime: str, haop: Haop) -> None:
+    """A delayed standby requests WAL from the new primary only after it has replayed its own, here in an hour."""
+    late = "replay is delayed by 1h (recovery_min_apply_delay)"
+
+    def without_waiting(*arguments: str) -> support.CommandResult:
+        begun = time.monotonic()
+        done = haop("-C", "shop", *arguments)
+        assert time.monotonic() - begun < 60, "the shortest wait for a standby is that long"
+        return done
+
+    with support.running(support.make_project(folder / "shop", runtime=runtime, nodes=3)) as cluster:
+        delay(cluster, "db3", "1h")
+        write_delayed_commit(cluster, "db3")
+        assert findings_of(cluster, "db3") == {"delayed": f"db3 is streaming, but {late}"}
+        cluster.runtime.kill("db1")
+        done = without_waiting("failover", "--yes")
+        assert done.code == 0, done.err
+        assert done.out.startswith("db2 is primary")
+        assert f"db3 is not streaming yet: {late}" in " ".join(done.err.split())
+        assert findings_of(cluster, "db3").keys() == {"not-streaming"}
+        assert late in findings_of(cluster, "db3")["not-streaming"]
+        assert start_rejoin(support.streaming(cluster), "db3", rebuild=True) is None, "the guard has nothing to do"
+        assert without_waiting("rejoin", "db1", "--yes").code == 0
+        assert without_waiting("up").code == 3  # degraded, not failed: one standby is not streaming
+        assert without_waiting("restart", "db3").code == 3
+        delay(cluster, "db3", "0")
+        support.await_health(cluster)
+        delay(cluster, "db3", "1h")
+        write_delayed_commit(cluster, "db3")
+        assert haop("-C", "shop", "up").code == 0
+        done = haop("-C", "shop", "switchover", "--yes")
+        assert (done.code, done.out.count(f"db3 is not streaming yet: {late}")) == (0, 1)
+        assert support.primary_of(cluster) == "db1"
+        assert findings_of(cluster, "db3").keys() == {"not-streaming"}
+        delay(cluster, "db3", "0")
+        support.await_health(cluster)

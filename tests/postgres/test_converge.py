@@ -26,6 +26,7 @@ from haop.model.finding import Finding
 from haop.model.health import Health
 from haop.operations import failover, restart
 from haop.operations import up as operation
+from haop.operations.down import down
 from haop.operations.status import Assessment
 from haop.postgres.connection import Login
 from haop.project import load
@@ -284,6 +285,19 @@ def test_up_applies_new_passwords_from_env(shop: Shop, monkeypatch: pytest.Monke
 
 def _killed(*_: object) -> None:
     raise KeyboardInterrupt
+
+
+def test_up_applies_passwords_changed_while_cluster_was_down(shop: Shop) -> None:
+    old = logins(shop)
+    down(shop.cluster, Quiet(), volumes=False, report=print)
+    rotate_passwords(shop)
+    assert shop.up(consent_not_expected).health is Health.HEALTHY, "every node starts with them"
+    standby = support.standby_of(shop.cluster)
+    shop.cluster.runtime.stop(standby)
+    support.delete_data(shop.cluster, standby)
+    assert shop.up(consent_not_expected).health is Health.HEALTHY, "and a new one is cloned with them"
+    for node in shop.start_times():
+        assert [accepts(shop, node, login) for login in (*logins(shop), *old)] == [True] * 3 + [False] * 3
 
 
 def add_node(shop: Shop, name: str) -> None:

@@ -68,3 +68,11 @@ def test_second_checkout_is_refused(shop: Cluster, haop: Haop) -> None:
     assert f"{root}/.haop/local/db1/data" in done.out.replace("\n", ""), done.out
     assert not (second / ".haop" / "tls").exists()
     shutil.rmtree(second)
+
+
+@pytest.mark.quick
+def test_init_warns_of_git_clean_only_in_a_git_repository(folder: Path, haop: Haop) -> None:
+    (folder / "work" / ".git").mkdir(parents=True)
+    inside, outside = (haop("init", place, "--runtime", "local") for place in ("work/shop", "shop"))
+    assert "git clean -x would delete .env and .haop/ (passwords, certificates and all databases)" in inside.err
+    assert (outside.code, "git clean" in outside.err) == (0, False)

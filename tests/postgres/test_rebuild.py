@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 
@@ -209,6 +210,25 @@ def start_primary(cluster: Cluster, node: str) -> bool:
     cluster.runtime.start(cluster.engine.services()[node])
     wait_until(lambda: cluster.engine.observe().primary, deadline=30, waiting_for=f"{node} to accept writes")
     return True
+
+
+def test_killed_rebuild_is_completed_by_up(shop: Cluster) -> None:
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    support.sql(shop, primary, "CREATE TABLE kept AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)")
+    argv = (sys.executable, "-m", "haop", "-C", str(shop.project.root), "rebuild", standby, "--yes")
+    backup = "SELECT 1 FROM pg_stat_progress_basebackup"
+    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            wait_until(lambda: support.sql(shop, primary, backup), deadline=30, pause=0, waiting_for="the clone")
+        finally:
+            process.kill()
+    assert process.returncode == -9, "the rebuild had ended before the kill"
+    shop.runtime.kill(standby)
+    assert shop.runtime.state(standby).fenced
+    assert up(shop, Quiet()).health is Health.HEALTHY
+    assert support.streaming(shop).last_decision(standby).startswith("rebuild: ")
+    assert support.sql(shop, standby, "SELECT count(*) FROM kept") == [(20000,)]
+    support.sql(shop, primary, "DROP TABLE kept")
 
 
 def test_clone_that_ends_while_a_command_takes_it_over_is_not_awaited_again(shop: Cluster, monkeypatch) -> None:

@@ -208,6 +208,22 @@ def test_cleanly_stopped_primary_rejoins_without_rewind(shop: Cluster) -> None:
     assert_replicates(shop, old, "after_following")
 
 
+def test_crashed_primary_with_a_file_that_its_wal_lacks_is_rewound(shop: Cluster) -> None:
+    """A statement may create a file before its WAL is written. The new primary may reuse the name for another table."""
+    old = support.primary_of(shop)
+    support.sql(shop, old, "CHECKPOINT")
+    shop.runtime.kill(old)
+    done = failover.execute(shop, None, ignore_event)
+    assert done.complete
+    support.sql(shop, done.node, "CREATE TABLE fresh AS SELECT 1 AS n")
+    ((file,),) = support.sql(shop, done.node, "SELECT pg_relation_filepath('fresh')")
+    support.run_shell_on_node(shop, old, f'head -c 81920 /dev/zero >"$PGDATA/{file}"')
+    rejoin.rejoin(shop, old, ignore_event)
+    assert_replicates(shop, old, "after_the_crash")
+    assert support.sql(shop, old, "SELECT pg_relation_size('fresh')") == [(8192,)]
+    support.sql(shop, done.node, "DROP TABLE fresh")
+
+
 def test_primary_with_unreplicated_shutdown_checkpoint_is_rewound(shop: Cluster) -> None:
     old = support.primary_of(shop)
     support.cut_stream(shop, support.standby_of(shop))

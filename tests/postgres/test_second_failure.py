@@ -10,6 +10,7 @@ import pytest
 
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, SyncStandbys
+from haop.guard import process
 from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.operations import failover
@@ -65,6 +66,19 @@ def failover_plan(run):
     return json.loads(run("failover", "--dry-run", "--json").out or "{}").get("new_primary")
 
 
+def test_the_guard_starts_the_standby_that_has_the_last_writes(folder):
+    with support.running(support.make_project(folder / "shop", nodes=3, durability="sync", guard=True)) as shop:
+        process.stop(shop.project)
+        support.sql(shop, "db1", "CREATE TABLE paid (id int)")
+        commit_that_only_db2_confirms(shop)
+        shop.runtime.kill("db2")
+        shop.runtime.data.readmit("db2")
+        lose_disk(shop, "db1")
+        process.ensure(shop.project)
+        primary = wait_until(lambda: shop.engine.observe().primary, deadline=90, waiting_for="a failover")
+        assert (primary.name, support.sql(shop, "db2", ROWS), losses.read(shop.project)) == ("db2", [(100,)], [])
+
+
 def test_a_confirming_standby_without_data_needs_an_accepted_loss_that_is_reported(shop, run):
     commit_that_only_db2_confirms(shop)
     for node in ("db2", "db1"):
@@ -115,6 +129,15 @@ def test_up_does_not_start_an_earlier_primary_that_has_lost_its_marker(shop, run
     assert (refused.code, "haop failover --to db1 --accept-loss" in refused.err) == (4, True)
     assert run("failover", "--to", "db1", "--accept-loss", "--yes").code == 3
     assert "commits-lost" in run("status", "--json").out
+
+
+def test_a_standby_that_is_being_cloned_does_not_spoil_a_salvage(shop):
+    commit_that_only_db2_confirms(shop)
+    lose_disk(shop, "db2")
+    shop.runtime.kill("db1")
+    shop.runtime.start(shop.engine.services()["db2"])  # it waits for a primary to clone
+    assert failover.execute(shop, None, lambda *_: None).complete
+    assert support.sql(shop, "db3", ROWS) == [(100,)]
 
 
 def test_a_timeline_that_was_given_up_does_not_win_the_next_failover(shop, run):

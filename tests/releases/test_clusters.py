@@ -183,6 +183,33 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
+@pytest.mark.parametrize("commit", [THIRD, LAST])  # the next test has a store of the second
+def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
+    if not shutil.which("rclone"):
+        (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
+    with Store("127.0.0.1").running() as store, released(commit) as old, project_of(old, runtime) as project:
+        repository = project.with_name("backups")
+        start(old, project)
+        write(old, project, 1, 10)
+        old.run(project, "backup")
+        append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
+        append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
+        old.run(project, "up", "--yes", code=baseline_exit_code(project))
+        notes = [repository / name for name in ("offsite.copied", "offsite.backups")]  # empty until one is complete
+        wait_until(
+            lambda: all(note.exists() and note.read_text().strip() for note in notes),
+            deadline=180,
+            pause=0.2,
+            waiting_for="the copy",
+        )
+        old.run(project, "down", "--volumes", "--yes")
+        shutil.rmtree(repository)
+        repository.mkdir()
+
+        CURRENT.run(project, "up", "--from-backup", "--yes", code=baseline_exit_code(project))
+        assert rows(project) == [*range(1, 11)]
+
+
 def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")

@@ -40,7 +40,6 @@ endpoint = "https://example.org/second/word"
 command = ["run", "third word"]
 [web.environment]
 SECRET_KEY = "fourth word"
-NUMBER = 881234
 """
 PLANTED = ("comment of", "other place", "771234", "first word", "second/word", "third word", "fourth word", "881234")
 

@@ -1,0 +1,40 @@
+"""Backups and the offsite copy go on after `haop move`."""
+
+import pytest
+
+from haop.backup import commands
+from haop.backup.choice import Target
+from haop.model.service import State
+from tests import support
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
+from tests.backup.test_offsite import sync_offsite
+from tests.conftest import require_compose
+from tests.hosts.support import move_target
+from tests.monitoring.support import docker_bridge_address
+from tests.releases.versions import append
+
+pytestmark = pytest.mark.timeout(1200)
+
+
+def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
+    require_compose()
+    made = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
+    append(made.project.root / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
+    with Store(docker_bridge_address()).running() as store:
+        offsite = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n'
+        made = with_repository(made, folder / "backups", f"times = []\naccept_same_disk = true\n{offsite}")
+        with support.running(made) as old, move_target(old, folder / "new") as new:
+            write(old, 1, 10)
+            take_backup(old)
+            sync_offsite(old)
+            done = haop("-C", "old", "move", "new", "--yes")
+            assert (done.code, "is not copied" in done.err) == (0, False), done.err + done.out
+            assert {old.runtime.state(name).state for name in old.project.spec.sidecars} == {State.STOPPED}
+            assert new.runtime.state("offsite").state is State.RUNNING
+            write(new, 11, 20)
+            newest = take_backup(new)
+            await_archived(new)
+            assert restored_rows(new, Target()) == {*range(1, 21)}
+            sync_offsite(new)
+            assert newest in {each.id for line in commands.offsite_contents(new) for each in line.repository.backups}
