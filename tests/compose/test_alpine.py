@@ -1,4 +1,4 @@
-"""Alpine images have BusyBox, another user ID and no apt: they work on Compose, but not with Patroni."""
+"""Alpine images have musl, BusyBox, another user ID and no apt: they work on Compose, but not with Patroni."""
 
 import pytest
 
@@ -16,10 +16,10 @@ def shop():
     with support.folder() as folder:
 
         def change(made):
-            made = with_scripts(stacks.with_image(made, stacks.build_test_image("busybox")), SCRIPTS)
+            made = with_scripts(stacks.with_image(made, stacks.build_test_image("musl")), SCRIPTS)
             return stacks.append_toml(with_repository(made, folder / "backups"), pooler_table("compose"))
 
-        with stacks.up_and_running(folder / "shop", change, postgres=18) as cluster:
+        with stacks.up_and_running(folder / "shop", change, postgres=17) as cluster:
             yield cluster
 
 
@@ -30,7 +30,7 @@ def succeeds(haop, cluster, *command):
 
 
 def test_nodes_and_pooler_are_healthy(shop):
-    assert stacks.execute(shop, "db1", "id -u postgres; readlink /bin/sh").split() == ["70", "/busybox/sh"]
+    assert "linux-musl" in support.sql(shop, "db1", "SELECT version()")[0][0]
     await_health(shop, support.primary_of(shop), "healthy", "primary")
     await_health(shop, support.standby_of(shop), "healthy", "standby, streaming")
     wait_until(lambda: answers(pooler_dsn(shop)), deadline=30, waiting_for="the pooler")
@@ -74,9 +74,16 @@ def test_backups_are_taken_verified_and_restored(shop, haop):
     assert support.sql(shop, support.standby_of(shop), "SELECT max(id) FROM ledger", database="shop") == [(10,)]
 
 
+def test_move_is_refused_first_and_names_an_upgrade(shop, haop, folder):
+    host = "--host=h1=unix:///var/run/docker.sock,127.0.0.1"
+    done = haop("-C", str(shop.project.root), "move", str(folder / "new"), host, "--yes")
+    assert (done.code, (folder / "new").exists()) == (2, False), done.err
+    assert "haop upgrade --by-dump" in " ".join(done.err.split())
+
+
 def test_patroni_is_refused_before_anything_is_built(folder, haop):
-    made = support.make_project(folder / "shop", runtime="hosts", postgres=18)
-    made = stacks.with_image(made, stacks.build_test_image("busybox"))
+    made = support.make_project(folder / "shop", runtime="hosts", postgres=17)
+    made = stacks.with_image(made, stacks.build_test_image("musl"))
     done = haop("-C", "shop", "up")
-    assert (done.code, "Patroni cannot be added to the image haop-test-busybox" in done.err) == (2, True), done.err
+    assert (done.code, "Patroni cannot be added to the image haop-test-musl" in done.err) == (2, True), done.err
     assert stacks.leftovers(made.project.spec.name) == []
