@@ -4,7 +4,8 @@ if [ "$patroni" ]; then mount_record=/etc/haop/.mount; else mount_record=${HAOP_
 
 # The root, mount point and type of the mount that has the repository. Not its device, whose number may change at a boot.
 mount_of_repository() {
-    folder=$(realpath -m "$HAOP_REPOSITORY" 2>/dev/null || printf '%s' "$HAOP_REPOSITORY") awk '
+    resolved=$(realpath -m "$HAOP_REPOSITORY" 2>/dev/null) || resolved=$HAOP_REPOSITORY  # BusyBox prints it, and fails
+    folder=$resolved awk '
         { point = $5 == "/" ? "" : $5; gsub(/\\040/, " ", point) }
         index(ENVIRON["folder"] "/", point "/") == 1 && length(point) >= longest {
             longest = length(point)

@@ -8,8 +8,13 @@ export_programs() {
     for program in postgres pg_controldata pg_ctl pg_resetwal; do cp "$bindir/$program" "$root$bindir/"; done
     find "$libdir/" -maxdepth 1 -name '*.so*' ! -name 'llvmjit*' -exec cp -L {} "$root$libdir/" \;
     cp -a "$sharedir/." "$root$sharedir/"
-    { ldd "$root$bindir"/* "$root$libdir"/* 2>/dev/null || true; } | sed -n 's/.* => \(\/[^ ]*\).*/\1/p' | sort -u |
-        while read -r library; do cp -L "$library" "$root/needed/"; done
+    # The ldd of musl reads only its first argument.
+    for file in "$root$bindir"/* "$root$libdir"/*; do ldd "$file" 2>/dev/null || true; done |
+        sed -n 's/.* => \(\/[^ ]*\).*/\1/p' | sort -u | while read -r library; do cp -L "$library" "$root/needed/"; done
+    # On Alpine, ICU's data are in a file of their own, not in a library.
+    for file in /usr/share/icu/*/icudt*.dat; do
+        if [ -f "$file" ]; then mkdir -p "$root/icu"; cp "$file" "$root/icu/"; fi
+    done
     chmod -R a+rX "$root"
     ln -s "$root$bindir" "$work/bin"
 }
@@ -28,7 +33,14 @@ import_programs() {
         fail 'the old programs do not run in the new image, which has another C library' "$private/why"
 }
 
-use_old_libraries() { if [ "$in_container" ]; then export LD_LIBRARY_PATH="$work/programs/needed"; fi; }
+use_old_libraries() {
+    if [ -z "$in_container" ]; then return; fi
+    export LD_LIBRARY_PATH="$work/programs/needed"
+    if [ -d "$work/programs/icu" ]; then  # the variable replaces the default folder, which the new programs need
+        ICU_DATA=$(printf '%s:' /usr/share/icu/*)$work/programs/icu
+        export ICU_DATA
+    fi
+}
 
 begin() {  # method
     rm -rf "$work"
