@@ -20,6 +20,7 @@ follow_secrets() {  # one cheap program in each round, unless a file has changed
 }
 
 link_clients() {
+    mkdir -p /usr/local/sbin || return 0  # Alpine has it only in PATH
     for program in createdb createuser dropdb dropuser pg_dump pg_dumpall pg_restore psql reindexdb vacuumdb; do
         ln -sf "${0%/*}/client.sh" "/usr/local/sbin/$program" || return 0
     done

@@ -14,10 +14,11 @@ HERE = Path(__file__).parent
 
 
 @contextmanager
-def installed(name, folder):
+def installed(name, folder, edit=lambda _stack: None):
     """Build the application's image and yield a copy of its stack; remove stack and cluster afterwards."""
     docker("build", "--force-rm", "--tag", f"haop-test-{name}", str(HERE / name))
     stack = shutil.copytree(HERE / name / "stack", folder / f"{name}-{os.getpid()}")
+    edit(stack)
     try:
         initialise_database(stack)
         yield stack

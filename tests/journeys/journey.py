@@ -1,7 +1,7 @@
 """What a story is written with: the owner's machine with Miniflux on it, and steps that end with the check."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -46,11 +46,11 @@ class Journey:
 
 
 @contextmanager
-def with_miniflux(folder: Path) -> Iterator[Journey]:
+def with_miniflux(folder: Path, edit: Callable[[Machine], None] = lambda _: None) -> Iterator[Journey]:
     """A stack that runs and has data, and has never seen haop; an empty folder for backups; a receiver of alerts."""
     client, repository = Miniflux(), folder / "backups"
     repository.mkdir()
-    with Receiver().running() as receiver, installed(client.name, folder) as stack:
+    with Receiver().running() as receiver, installed(client.name, folder, lambda new: edit(Machine(new))) as stack:
         machine = Machine(stack)
         # As in production, the application keeps its address, and comes back after a reboot.
         machine.replace(COMPOSE_FILE, "127.0.0.1::8080", f"127.0.0.1:{support.free_ports(1)}:8080")

@@ -6,6 +6,7 @@ from datetime import datetime
 import pytest
 
 from tests.conftest import require_compose
+from tests.journeys.alpine import on_alpine
 from tests.journeys.check import Expected
 from tests.journeys.journey import COMPOSE_FILE, with_miniflux
 from tests.journeys.steps import PROTECTED, adopt, turn_on_backups_and_alerts
@@ -19,18 +20,33 @@ WITHOUT_HAOP = Expected(backups=False, alerts=False, status=2, findings=set())
 def test_first_year(folder):
     require_compose()
     with with_miniflux(folder) as journey:
-        adopt(journey)
-        turn_on_backups_and_alerts(journey)
-        fail_over(journey)
-        restore_a_table(journey)
-        change_passwords(journey)
-        switch_over(journey)
-        fail_over_from_a_hang(journey)
-        take_the_stack_down_and_up(journey)
-        reboot(journey)
-        back_up(journey)
-        restore_a_table(journey, "restore from the new backup")
-        undo(journey)
+        live_a_year(journey, change_passwords)
+
+
+@pytest.mark.timeout(900)
+def test_first_year_on_alpine_with_a_password_that_haop_does_not_know(folder):
+    def edit(machine):  # with the checksums that 18 has by default, so that the findings are the same
+        on_alpine(machine)
+        machine.replace(COMPOSE_FILE, "- POSTGRES_DB", "- POSTGRES_INITDB_ARGS=--data-checksums\n      - POSTGRES_DB")
+
+    require_compose()
+    with with_miniflux(folder, edit) as journey:
+        live_a_year(journey, change_the_unknown_password)
+
+
+def live_a_year(journey, change_of_passwords):
+    adopt(journey)
+    turn_on_backups_and_alerts(journey)
+    fail_over(journey)
+    restore_a_table(journey)
+    change_of_passwords(journey)
+    switch_over(journey)
+    fail_over_from_a_hang(journey)
+    take_the_stack_down_and_up(journey)
+    reboot(journey)
+    back_up(journey)
+    restore_a_table(journey, "restore from the new backup")
+    undo(journey)
 
 
 def fail_over(journey):
@@ -61,6 +77,16 @@ def change_passwords(journey):
         machine.run("docker compose up --detach")
     with_old = machine.attempt("docker compose exec -T db psql postgres://miniflux:of-the-database@db -c ''")
     assert "password authentication failed" in with_old.stderr
+
+
+def change_the_unknown_password(journey):
+    machine = journey.machine
+    assert "of-the-database" not in machine.read(f"{journey.cluster}/.env")
+    with journey.step("change of the password", then=PROTECTED):
+        journey.check.sql("ALTER ROLE CURRENT_USER PASSWORD 'another'")
+        machine.replace(COMPOSE_FILE, "of-the-database", "another")
+        machine.run("docker compose up --detach")
+        machine.run("haop up")
 
 
 def switch_over(journey):

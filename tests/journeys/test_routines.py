@@ -14,6 +14,7 @@ from tests.applications.clients import FAILURES, Miniflux
 from tests.compose.stacks import docker
 from tests.conftest import require_compose
 from tests.guard.conftest import await_healthy, await_primary, await_watching
+from tests.journeys.alpine import on_alpine
 from tests.journeys.journey import COMPOSE_FILE
 from tests.journeys.machine import Machine
 
@@ -104,9 +105,10 @@ class Owner:
 
 
 @contextmanager
-def owner(home):
+def owner(home, edit):
     home.mkdir()
     found = Owner(home)
+    edit(found.machine)
     try:
         installation.initialise_database(found.machine.folder)
         found.up()
@@ -124,7 +126,9 @@ def owner(home):
 
 
 @pytest.mark.timeout(1500)
-def test_owners_routines_give_the_same_data_as_a_plain_container(folder):
+@pytest.mark.parametrize(("edit", "primary"), [(lambda _: None, "db1"), (on_alpine, "db2")], ids=["debian", "alpine"])
+def test_owners_routines_give_the_same_data_as_a_plain_container(folder, edit, primary):
+    """The owner's folder has the data of db1: once those of the primary, and once those of a standby."""
     require_compose()
     docker("build", "--force-rm", "--tag", "haop-test-miniflux", str(installation.HERE / "miniflux"))
     routines = (
@@ -135,22 +139,21 @@ def test_owners_routines_give_the_same_data_as_a_plain_container(folder):
         Owner.rename,
         Owner.reboot,
     )
-    with owner(folder / "plain") as plain, owner(folder / "adopted") as adopted:
+    with owner(folder / "plain", edit) as plain, owner(folder / "adopted", edit) as adopted:
         adopted.machine.run(f"haop adopt db --yes --stop-with-stack --first-port {support.free_ports(3)}")
-        for primary in ("db1", "db2"):
-            for routine in routines:
-                await_healthy(cluster := adopted.cluster)
-                await_watching(cluster)
-                if (other := support.primary_of(cluster)) != primary:
-                    cluster.runtime.kill(other)
-                    await_primary(cluster, but=other)
-                    await_healthy(cluster)
-                for each in (plain, adopted):
-                    each.sees()
-                    each.client.write(text := f"Before {routine.__name__} on {primary}")
-                    routine(each)
-                assert text in adopted.sees()
-                assert adopted.sees() == plain.sees(), routine.__name__
-                await_healthy(adopted.cluster)
-                adopted.machine.run("haop status")
-        assert (plain.stops, adopted.stops) == ([], ["haop adopt --use-files", "run haop up"] * 2)
+        for routine in routines:
+            await_healthy(cluster := adopted.cluster)
+            await_watching(cluster)
+            if (other := support.primary_of(cluster)) != primary:
+                cluster.runtime.kill(other)
+                await_primary(cluster, but=other)
+                await_healthy(cluster)
+            for each in (plain, adopted):
+                each.sees()
+                each.client.write(text := f"Before {routine.__name__} on {primary}")
+                routine(each)
+            assert text in adopted.sees()
+            assert adopted.sees() == plain.sees(), routine.__name__
+            await_healthy(adopted.cluster)
+            adopted.machine.run("haop status")
+        assert (plain.stops, adopted.stops) == ([], ["haop adopt --use-files", "run haop up"])
