@@ -86,21 +86,6 @@ def execute(cluster: Cluster, service: str, script: str, *, user: str | None = N
 
 
 SERVER = "/proc/$(cut -d ' ' -f 1 /proc/1/task/1/children)"  # for a shell in a container: the init's first child
-_MEMORY_HOG = r"""
-my @eaten; while (1) { push @eaten, "x" x 1048576 }
-"""
-
-
-def run_out_of_memory(cluster: Cluster, node: str) -> None:
-    """Exhaust the container's memory, so that the kernel's OOM killer kills the server."""
-    execute(cluster, node, f"echo 1000 >{SERVER}/oom_score_adj", user="postgres")
-    before = inspect(cluster, node)["State"]["StartedAt"]
-    try_docker("exec", container(cluster, node), "perl", "-e", _MEMORY_HOG)
-    wait_until(
-        lambda: (found := inspect(cluster, node)["State"])["StartedAt"] != before or not found["Running"],
-        deadline=60,
-        waiting_for=f"{node} to be killed",
-    )
 
 
 def leftovers(name: str) -> list[str]:
