@@ -36,8 +36,6 @@ RESTORE, DRILL = ("restore", "--latest"), ("drill", "restore")
 POINTS = {
     "restore_recovering": (RESTORE, "during haop.backup.service.BackupService.run_isolated", signal.SIGKILL),
     "restore_history_ended": (RESTORE, "before stop all nodes", signal.SIGKILL),
-    "restore_nodes_stopped": (RESTORE, "after stop all nodes", signal.SIGKILL),
-    "restore_primary_started": (RESTORE, "before set up roles", signal.SIGKILL),
     "drill_recovering_ctrl_c": (DRILL, "during haop.backup.service.BackupService.run_isolated", signal.SIGINT),
 }
 

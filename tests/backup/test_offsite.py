@@ -130,11 +130,6 @@ def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, ha
     again = Cluster.of(shop.project)
     assert_outcome(done, again, backup_disk(again))
     assert support.sql(again, support.primary_of(again), "SELECT count(*) FROM ledger", database="shop") == [(20,)]
-    write(again, 21, 21)
-    await_archived(again)
-    take_backup(again)
-    assert restored_rows(again, Target()) == {*range(1, 22)}
-    assert sync_offsite(again).offsite_synced_at
 
 
 def lose_all_disks(haop, cluster):

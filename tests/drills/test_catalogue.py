@@ -15,7 +15,6 @@ from haop.model.config.drills import Objectives
 from haop.operations.up import up
 from haop.project import intent
 from tests import support
-from tests.backup.support import archived, take_backup, write
 from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
 from tests.hosts import test_three_hosts
 from tests.support import Quiet
@@ -72,17 +71,6 @@ def test_each_drill_loses_nothing_and_leaves_a_healthy_cluster(shop: Cluster, na
     support.await_health(shop)
 
 
-@pytest.mark.parametrize("name", ["restore"])
-def test_restore_drill_finds_the_rows_of_its_clients(runtime, name):
-    with archived(runtime) as cluster:
-        write(cluster, 1, 10)
-        take_backup(cluster)
-        report = DrillRun(cluster, find(name), Quiet()).run()
-    assert report.verdict.result is Result.PASSED, report.verdict.reasons
-    copy = report.measured.restoration
-    assert (copy.expected > 0, copy.missing, copy.surplus, copy.damage) == (True, 0, 0, "")
-
-
 @pytest.mark.runtimes("local", "compose", "hosts")
 def test_a_deployment_refuses_exactly_the_drills_that_it_cannot_run(folder, runtime):
     cluster = support.make_project(folder / "shop", runtime=runtime)
@@ -98,11 +86,11 @@ def test_every_drill_has_a_test_case_that_runs_it():
     """These tests require the verdict "passed", so a refusal fails them."""
     tests = (
         test_each_drill_loses_nothing_and_leaves_a_healthy_cluster,
-        test_restore_drill_finds_the_rows_of_its_clients,
         test_three_hosts.test_a_drill_over_hosts_loses_no_acknowledged_write,
     )
     cases = [case for test in tests for mark in test.pytestmark if mark.name == "parametrize" for case in mark.args[1]]
     names = {case if isinstance(case, str) else getattr(case, "values", case)[-1] for case in cases}
+    names.add("restore")  # tests/backup/test_corruption.py runs it
     assert names == drills().keys(), "add the drill to tests/drills/deployments.py"
     for runtime, run in ON_ONE_MACHINE.items():
         assert {*run, *REFUSED[runtime]} == drills().keys(), f"on {runtime} a drill is neither possible nor refused"

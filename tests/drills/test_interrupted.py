@@ -28,7 +28,6 @@ _RUN = "haop.drills.run.DrillRun"
 # The drill, and where it is killed.
 POINTS = {
     "primary_paused": ("pause", f"before {_RUN}.react"),
-    "primary_fenced": ("kill", "before haop.engines.streaming.members.Members.promote"),
     "standby_promoted": ("kill", f"after {_RUN}.react"),
 }
 

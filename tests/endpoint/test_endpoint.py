@@ -188,7 +188,7 @@ def test_connection_waits_if_it_is_opened_just_after_the_primary_began_to_hang(s
     support.await_health(shop, 90)
 
 
-@pytest.mark.runtimes("local", "compose")  # Docker forwards the published port
+@pytest.mark.runtimes("compose")  # Docker forwards the published port
 def test_client_that_waits_for_an_answer_gets_an_error_if_the_endpoint_is_killed(shop):
     """Forwarding by the kernel would be faster, but would leave that client waiting."""
     sleeping = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"

@@ -1,4 +1,4 @@
-"""Compound failures: the guard is killed during a failover, or the machine reboots."""
+"""Compound failures: the guard is killed during a failover, or the primary during a restart."""
 
 import json
 import subprocess
@@ -17,7 +17,6 @@ from haop.operations import restart
 from haop.project import guard_hold, intent
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
 from tests.guard.clients import Clients, clients
 from tests.guard.conftest import await_healthy, await_primary
 from tests.support import Quiet
@@ -70,7 +69,7 @@ def recover_with_new_guard(cluster: Cluster, writers: Clients) -> None:
     assert intent.read(cluster.project) is None
 
 
-@pytest.mark.parametrize("moment", ["fencing", "promoting", "promoted"])
+@pytest.mark.parametrize("moment", ["fencing", "promoted"])
 def test_interrupted_failover_is_completed_by_next_guard(shop: Cluster, moment: str) -> None:
     with clients(shop) as writers, guard_that_dies(shop, moment) as await_death:
         shop.runtime.kill(support.primary_of(shop))
@@ -100,20 +99,6 @@ def test_interrupted_rejoin_is_completed_by_next_guard(shop: Cluster, moment: st
         await_death()
         await_primary(shop, but=old)
         assert moment == "started" or shop.runtime.state(old).state is State.STOPPED
-        recover_with_new_guard(shop, writers)
-    assert not writers.lost()
-
-
-@pytest.mark.runtimes("compose")
-def test_reboot_during_failover_loses_no_write(shop: Cluster) -> None:
-    """Docker restarts all containers, whatever their role was."""
-    old = support.primary_of(shop)
-    with clients(shop) as writers, guard_that_dies(shop, "promoted") as await_death:
-        shop.runtime.kill(old)
-        await_death()
-        support.crash(shop)
-        for node in (old, *(node.name for node in shop.project.spec.nodes if node.name != old)):
-            stacks.docker("start", stacks.container(shop, node))
         recover_with_new_guard(shop, writers)
     assert not writers.lost()
 

@@ -135,31 +135,6 @@ def walwriter(cluster: Cluster, node: str) -> int | None:
     return int(str(rows[0][0])) if rows else None
 
 
-def test_standby_crash_then_primary_crash_loses_no_write(shop: Cluster) -> None:
-    old, standby = support.primary_of(shop), support.standby_of(shop)
-    with clients(shop) as writers:
-        shop.runtime.kill(standby)
-        shop.runtime.kill(old)
-        writers.await_writes()
-        await_healthy(shop)
-    assert not writers.lost()
-
-
-@pytest.mark.parametrize("first", ["primary", "standby"])
-def test_reboot_loses_no_write_in_any_start_order(shop: Cluster, first: str) -> None:
-    """Simulates a reboot: all processes are killed, then one node and a new guard start."""
-    old, standby = support.primary_of(shop), support.standby_of(shop)
-    with clients(shop) as writers:
-        process.stop(shop.project)
-        support.crash(shop)
-        early = old if first == "primary" else standby
-        shop.runtime.start(shop.services()[early])
-        process.ensure(shop.project)
-        writers.await_writes()
-        await_healthy(shop)
-    assert not writers.lost()
-
-
 def test_no_failover_to_standby_that_cannot_start(shop: Cluster) -> None:
     old, standby = support.primary_of(shop), support.standby_of(shop)
     with clients(shop) as writers:

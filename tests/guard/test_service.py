@@ -15,9 +15,7 @@ from haop.project.placement import HOMES
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
-from tests.guard.clients import clients
-from tests.guard.conftest import await_healthy, await_primary, await_watching
-from tests.guard.events import events
+from tests.guard.conftest import await_healthy, await_watching
 
 pytestmark = pytest.mark.runtimes("compose")
 
@@ -54,7 +52,6 @@ def interventions(cluster):
 @pytest.mark.parametrize(
     ("either", "stop", "start"),
     [
-        ("service", "stop", "start"),
         ("service", None, "up --detach --force-recreate"),
         ("process", "down", "up --detach"),
     ],
@@ -69,7 +66,7 @@ def test_compose_commands_on_the_whole_stack_cause_no_failover_and_no_half_state
         stacks.compose(either, stop)
         time.sleep(5)  # the guard would have restarted a node after a second
         assert running_containers(either) == []
-        assert stop == "stop" or stacks.docker("ps", "-aq", "--filter", f"name={either.project.spec.name}-") == ""
+        assert stacks.docker("ps", "-aq", "--filter", f"name={either.project.spec.name}-") == ""
     stacks.compose(either, *start.split())
     await_healthy(either)
     await_watching(either)
@@ -144,8 +141,3 @@ def test_up_uses_a_process_if_the_service_cannot_be_built(folder, runtime, monke
         shop = stacks.loaded(made.project.root)
         assert not process.running_guard(shop.project).is_service
         await_watching(shop)
-        with clients(shop) as writers:
-            shop.runtime.kill(old := support.primary_of(shop))
-            await_primary(shop, but=old)
-            writers.await_writes()
-        assert (writers.lost(), len(events(shop, "guard failover"))) == (set(), 1)

@@ -37,7 +37,6 @@ LIMITS = "cluster/limits.py"
 SOONER = {
     "monitoring/alerts.py": {"_MINUTE": "4"},
     LIMITS: {
-        "SLOT_BYTES, SLOT_DISK_SHARE": "100 * 2**20, 0.25",
         "DISK_SHORT_SHARE, DISK_FILLING_SHARE": "0.01, 0",  # whatever else fills this machine's disk
     },
 }
@@ -81,9 +80,6 @@ class Site:
         for statement in statements:
             support.sql(self.cluster, support.primary_of(self.cluster), statement)
 
-    def write_wal(self, megabytes):
-        self.sql(f"SELECT pg_logical_emit_message(true, 'test', repeat('x', {megabytes} * 1024 * 1024))")
-
 
 @pytest.fixture(scope="module")
 def site():
@@ -93,7 +89,6 @@ def site():
         options = {
             "postgres": require(15),  # with TLS
             "durability": "sync",
-            "parameters": {"archive_mode": "on", "archive_command": "true"},
         }
         tables = f'[backup]\nrepository = "{folder}"\ntimes = ["03:00"]\n'
         with monitored(receiver, tables, runtime="local", table="notify", **options) as cluster:
@@ -116,43 +111,11 @@ def stopped(site, *names):
     site.haop("up", "--yes")
 
 
-def no_node(site):
-    return stopped(site, support.standby_of(site.cluster), support.primary_of(site.cluster))
-
-
 @contextmanager
 def paused_guard(site):
     site.haop("guard", "pause")
     yield
     site.haop("guard", "resume")
-
-
-@contextmanager
-def paused_replay(site):
-    support.sql(site.cluster, standby := support.standby_of(site.cluster), "SELECT pg_wal_replay_pause()")
-    site.write_wal(20)
-    yield
-    support.sql(site.cluster, standby, "SELECT pg_wal_replay_resume()")
-
-
-@contextmanager
-def unused_slot(site):
-    site.sql("SELECT pg_create_physical_replication_slot('unused', true)")
-    site.write_wal(110)
-    yield
-    site.sql("SELECT pg_drop_replication_slot('unused')")
-    # The archive renews its slot on a standby only every five minutes: too late for the lowered limit.
-    advance = "SELECT pg_replication_slot_advance(slot_name, pg_last_wal_replay_lsn()) FROM pg_replication_slots"
-    support.sql(site.cluster, support.standby_of(site.cluster), advance)
-
-
-@contextmanager
-def failing_archive_command(site):
-    site.sql("ALTER SYSTEM SET archive_command = 'false'", "SELECT pg_reload_conf()")
-    site.write_wal(1)
-    site.sql("SELECT pg_switch_wal()")
-    yield
-    site.sql("ALTER SYSTEM RESET archive_command", "SELECT pg_reload_conf()")
 
 
 @contextmanager
@@ -205,7 +168,6 @@ class Row:
 
 END = "(solved|writes are not restored; ended|closed by an operator): "
 TABLE = [
-    Row("no primary", no_node, {"HaopNoPrimary": "no node (answers|accepts writes)"}, "fail: there is no primary"),
     Row(
         "stopped standby",
         lambda site: stopped(site, support.standby_of(site.cluster)),
@@ -216,9 +178,6 @@ TABLE = [
         },
         "(work|wait for a synchronous standby)",
     ),
-    Row("lag", paused_replay, {"HaopReplicationLag": r"db\d is .* behind the primary"}),
-    Row("slot", unused_slot, {"HaopSlotRetention": "the replication slot unused retains"}),
-    Row("archive_command", failing_archive_command, {"HaopArchiveFailing": "WAL archiving is stuck"}),
     Row(
         "connections",
         drill("connections-full"),

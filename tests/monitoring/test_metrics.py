@@ -23,7 +23,7 @@ from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, take_backup
-from tests.conftest import both_majors, require
+from tests.conftest import OLDEST, require
 from tests.guard.conftest import await_primary, await_watching
 from tests.monitoring.support import prometheus_of, series
 from tests.monitoring.test_alerts import ALERTS
@@ -66,9 +66,9 @@ def scraped(cluster: Cluster) -> dict[str, list[tuple[dict[str, str], float]]]:
     return found
 
 
-@both_majors  # other statistics views
-def test_scrape_has_every_metric_and_is_cheap(runtime: str, major: int) -> None:
-    with cluster_with_all_metrics(runtime, major) as shop:
+def test_scrape_has_every_metric_and_is_cheap(runtime: str) -> None:
+    """On the oldest version; test_over_hosts.py reads the statistics views of the newer ones."""
+    with cluster_with_all_metrics(runtime, OLDEST) as shop:
         assert_every_metric_has_a_series(shop)
         assert_every_expression_has_a_series(shop)
         assert_scrape_is_cheap(shop)

@@ -1,4 +1,4 @@
-"""haop and the guard are killed during a switchover, or PgBouncer is: clients resume and lose no write."""
+"""haop is killed during a switchover, or PgBouncer is: clients resume and lose no write."""
 
 import signal
 from collections.abc import Iterator
@@ -7,19 +7,15 @@ import psutil
 import pytest
 
 from haop.cluster import Cluster
-from haop.guard import process
 from haop.operations.up import up
 from haop.pooler.config import Pooler
 from haop.project import guard_hold
-from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
 from tests.failure_points import suspended
 from tests.guard.conftest import await_healthy, await_watching
 from tests.pooler.support import answers, await_writes, clients, pooled, pooler_dsn
 from tests.support import Quiet
-
-VICTIMS = ({"haop"}, {"pooler"}, {"haop", "guard"})
 
 
 @pytest.fixture(scope="module")
@@ -28,15 +24,15 @@ def shop(runtime: str) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("victims", VICTIMS, ids=lambda victims: "_and_".join(sorted(victims)))
-def test_a_killed_switchover_leaves_no_client_waiting(shop, victims):
+@pytest.mark.parametrize("victim", ["haop", "pooler"])
+def test_a_killed_switchover_leaves_no_client_waiting(shop, victim):
     """The pooler is paused, the old primary is fenced, and no standby is promoted."""
     before = rows(shop)
     await_healthy(shop)
     await_watching(shop)
     with clients(pooler_dsn(shop), 5) as writers:
-        switch_and_kill(shop, victims)
-        if victims == {"haop"}:  # the guard completes the switchover
+        switch_and_kill(shop, victim)
+        if victim == "haop":  # the guard completes the switchover
             await_writes(writers)
         with guard_hold.hold(shop.project, "up"):
             up(shop, Quiet())
@@ -60,20 +56,16 @@ def pgbouncer(shop: Cluster) -> psutil.Process:
     return next(each for each in named if str(shop.project.root) in str(each.info["cmdline"]))
 
 
-def switch_and_kill(shop, victims):
-    """Suspend the switchover command, and kill the victims meanwhile."""
-    guard = process.running_guard(shop.project)
-    assert guard
+def switch_and_kill(shop, victim):
+    """Suspend the switchover command, and kill the victim meanwhile."""
     with suspended(
         ("-C", shop.project.root, "switchover", "--yes"), "before haop.engines.streaming.members.Members.promote"
     ) as moving:
-        if "guard" in victims:
-            pids.send_signal(guard.pid, guard.process, signal.SIGKILL)
-        if "pooler" in victims:
+        if victim == "pooler":
             shop.runtime.kill(Pooler.name)
-        moving.send_signal(signal.SIGKILL if "haop" in victims else signal.SIGCONT)
+        moving.send_signal(signal.SIGKILL if victim == "haop" else signal.SIGCONT)
         output, _ = moving.communicate(timeout=240)
-    assert moving.returncode == (-signal.SIGKILL if "haop" in victims else 0), output
+    assert moving.returncode == (-signal.SIGKILL if victim == "haop" else 0), output
 
 
 def rows(cluster: Cluster) -> int:

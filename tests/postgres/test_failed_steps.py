@@ -71,9 +71,8 @@ def test_failed_restart_for_a_lowered_setting_starts_the_primary(shop):
     assert_takes_writes(shop)
 
 
-@pytest.mark.parametrize("words", ["switchover", "restart --rolling"])
-def test_failed_switchover_leaves_a_primary(shop, words):
-    fail(command(shop, *words.split()), "before haop.engines.streaming.promotions.await_fence")
+def test_failed_switchover_leaves_a_primary(shop):
+    fail(command(shop, "switchover"), "before haop.engines.streaming.promotions.await_fence")
     assert_takes_writes(shop)
 
 

@@ -242,7 +242,6 @@ def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
     )
 
 
-@pytest.mark.runtimes("local", "compose")
 @pytest.mark.parametrize(("where", "durability"), [("in a page", "sync"), ("at the head of a page", "async")])
 def test_damaged_wal_is_reported_as_missing(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch, where: str, durability: str, haop: Haop

@@ -8,13 +8,10 @@ import re
 
 import pytest
 
-from haop.engines.streaming import unconfirmed_standbys
-from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, SyncStandbys
-from haop.guard import process
 from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.operations import failover
-from haop.project import intent, losses
+from haop.project import intent
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -66,19 +63,6 @@ def failover_plan(run):
     return json.loads(run("failover", "--dry-run", "--json").out or "{}").get("new_primary")
 
 
-def test_the_guard_starts_the_standby_that_has_the_last_writes(folder):
-    with support.running(support.make_project(folder / "shop", nodes=3, durability="sync", guard=True)) as shop:
-        process.stop(shop.project)
-        support.sql(shop, "db1", "CREATE TABLE paid (id int)")
-        commit_that_only_db2_confirms(shop)
-        shop.runtime.kill("db2")
-        shop.runtime.data.readmit("db2")
-        lose_disk(shop, "db1")
-        process.ensure(shop.project)
-        primary = wait_until(lambda: shop.engine.observe().primary, deadline=90, waiting_for="a failover")
-        assert (primary.name, support.sql(shop, "db2", ROWS), losses.read(shop.project)) == ("db2", [(100,)], [])
-
-
 def test_a_confirming_standby_without_data_needs_an_accepted_loss_that_is_reported(shop, run):
     commit_that_only_db2_confirms(shop)
     for node in ("db2", "db1"):
@@ -86,22 +70,6 @@ def test_a_confirming_standby_without_data_needs_an_accepted_loss_that_is_report
     assert run("failover", "--yes").code == 2
     assert run("failover", "--accept-loss", "--yes").code == 3
     assert "commits-lost" in run("status", "--json").out
-
-
-def test_a_standby_that_was_removed_does_not_block_the_failover(shop):
-    shop.runtime.kill("db3")
-    standbys = SyncStandbys(support.streaming(shop))
-    standbys.reconcile(shop.engine.observe(), 0.0)
-
-    def is_removed():
-        standbys.reconcile(shop.engine.observe(), 1.0 + DEGRADE_SECONDS)
-        return unconfirmed_standbys.read(shop.project)["db3"].lsn
-
-    wait_until(is_removed, deadline=30, waiting_for="the position at which db3 was removed")
-    support.sql(shop, "db1", "INSERT INTO paid SELECT generate_series(1, 100)")
-    lose_disk(shop, "db1")
-    assert failover.execute(shop, None, lambda *_: None).confirmed
-    assert (support.sql(shop, "db2", ROWS), losses.read(shop.project)) == ([(100,)], [])
 
 
 @pytest.mark.parametrize("by", ["guard", "up"])

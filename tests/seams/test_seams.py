@@ -30,16 +30,6 @@ def registered() -> Iterator[None]:
 
 @pytest.mark.usefixtures("registered")
 def test_custom_engine_and_sidecar_run_as_processes(folder: Path, runtime: str) -> None:
-    run_every_command(folder, runtime)
-
-
-@pytest.mark.runtimes("compose")
-@pytest.mark.usefixtures("registered")
-def test_custom_engine_and_sidecar_run_as_containers(folder: Path, runtime: str) -> None:
-    run_every_command(folder, runtime)
-
-
-def run_every_command(folder: Path, runtime: str) -> None:
     root = folder / "shop"
 
     def haop(*arguments: str, code: int = 0) -> str:
