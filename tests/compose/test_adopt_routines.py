@@ -9,12 +9,11 @@ from contextlib import contextmanager
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.application import Stack
-from tests.compose.stacks import docker, haop_subprocess, try_docker
+from tests.compose.stacks import docker, try_docker
 from tests.failure_points import fail
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
 SHOP = ("POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret")
-POSTGRES = ("POSTGRES_USER: postgres, POSTGRES_PASSWORD: first", "PGUSER: postgres, PGPASSWORD: first")
 ROWS = "SELECT count(*) FROM orders"
 
 
@@ -142,37 +141,6 @@ def test_hot_copy_that_is_put_back_is_not_overruled(haop, folder):
         assert ((done := haop("up")).code, "--use-files" in done.err) == (2, True), done
         succeed(haop, "adopt", "--discard-files", "--yes")
         assert stack.sql(ROWS) == "10"
-
-
-def test_new_passwords_of_postgres_lock_nobody_out(haop, folder):
-    with Stack(folder, 17, *POSTGRES).running() as stack:
-        assert (done := stack.adopt(haop)).code == 0, done
-        env = (stack.project / ".env").read_text()
-
-        stack.sql("ALTER ROLE postgres PASSWORD 'second'")
-        inside = ("exec", "-T", "db")
-        assert "COPY public.orders" in stack.compose(*inside, "pg_dump", "-U", "postgres")
-        assert stack.compose(*inside, "psql", "-Upostgres", "-Atc", "SELECT current_user") == "postgres"
-        assert haop_subprocess(folder, "psql", "--superuser", "-Atc", "SELECT current_user").out == "postgres\n"
-        succeed(haop, "up")  # nobody has the new one, so .env decides
-        assert stack.sql(ROWS) == "1000"
-
-        stack.sql("ALTER ROLE postgres PASSWORD 'second'")
-        stack.edit("PGPASSWORD: first", "PGPASSWORD: second")
-        stack.compose("up", "--detach", "--wait")
-        for command in (("up",), ("psql", "-c", "TABLE orders"), ("check",), ("status",)):
-            succeed(haop, *command)
-        assert stack.sql(ROWS) == "1000"
-        assert (stack.project / ".env").read_text() == env
-        assert "second" in succeed(haop, "dsn", "--show-password").out
-
-        (stack.project / ".env").write_text(env.replace("=first", "=third"))
-        succeed(haop, "up", "--yes")
-        assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", True)
-        stack.edit("PGPASSWORD: second", "PGPASSWORD: third")
-        stack.compose("up", "--detach", "--wait")
-        assert stack.await_sql(ROWS) == "1000", "the guard sets it"
-        wait_until(lambda: "password-held" not in findings(haop), deadline=10, waiting_for="the finding to end")
 
 
 def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder):

@@ -2,9 +2,10 @@
 
 from tests import support
 from tests.compose.application import Stack
-from tests.compose.test_adopt_routines import POSTGRES, ROWS, fail_over, succeed
+from tests.compose.test_adopt_routines import ROWS, fail_over, succeed
 from tests.guard.conftest import await_healthy, await_watching
 
+POSTGRES = ("POSTGRES_USER: postgres, POSTGRES_PASSWORD: first", "PGUSER: postgres, PGPASSWORD: first")
 CONTENTS = "SELECT datname FROM pg_database UNION ALL SELECT rolname FROM pg_roles ORDER BY 1"
 ROLES = "SELECT oid, rolname FROM pg_roles WHERE rolname <> 'clerk' ORDER BY 1"
 # Each session stays until all have connected.

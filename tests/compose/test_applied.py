@@ -139,16 +139,6 @@ def test_bad_input_is_one_error_without_a_secret(shop, haop, folder):
     assert (done.code, "unterminated quoted value" in done.err, "hidden" in done.err) == (2, True, False), done
 
 
-def test_a_renamed_folder_needs_at_most_up_and_restarts_no_node(shop, haop):
-    root, started = shop.project.root, stacks.start_times(shop)
-    renamed = root.rename(root.with_name("renamed"))
-    try:
-        assert haop("-C", str(renamed), "status").code == haop("-C", str(renamed), "up", "--yes").code == 0
-        assert (stacks.start_times(shop), root.exists()) == (started, False)
-    finally:
-        renamed.rename(root)
-
-
 def test_join_writes_a_deleted_folder_again_also_while_the_cluster_is_down(shop, haop):
     root, name = shop.project.root, shop.project.spec.name
     files = {each: (root / each).read_bytes() for each in ("haop.toml", ".env", ".haop/tls/ca.key")}

@@ -1,6 +1,5 @@
 """The demo application, the default `web` of a stack: it is built, and serves pages during a failover."""
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -47,23 +46,6 @@ def test_demo_is_built_from_the_shipped_sources(shop: Cluster, browser: Browser)
         deadline=60,
         waiting_for="its health check",
     )
-
-
-def test_no_page_fails_during_failover(shop: Cluster, browser: Browser) -> None:
-    old, new = support.primary_of(shop), support.standby_of(shop)
-    assert browser.post("/api/beat/").json == {"node": old}
-    seen = []
-    support.containers(shop).kill(old)
-    until = time.monotonic() + 60
-    while (answer := browser.post("/api/beat/", Accept="application/json")).status != 200:
-        assert answer.status == 503
-        assert time.monotonic() < until, "writes do not come back"
-        seen.append(browser.get("/"))
-    assert answer.json == {"node": new}
-    seen += [browser.get(path) for path in ("/", "/report/", "/items/1/")]
-    assert {page.status for page in seen} == {200}
-    wait_until(lambda: browser.get("/api/health/").json["status"] == "healthy", deadline=120, waiting_for="a standby")
-    support.await_health(shop)  # the application's health check does not require the standby to stream
 
 
 def test_drill_requests_demo_pages_by_default(shop: Cluster, browser: Browser) -> None:

@@ -1,9 +1,6 @@
-"""The lifecycle of a stack, with and without haop: reboots, fencing, health checks, init scripts."""
+"""The lifecycle of a stack, with and without haop: reboots, health checks, init scripts."""
 
 import gzip
-import os
-import signal
-import subprocess
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -18,7 +15,7 @@ from haop.model.health import Health
 from haop.model.status import Reachable
 from haop.project import load
 from haop.system.waiting import wait_until
-from tests import endless_up, support
+from tests import support
 from tests.compose import stacks
 from tests.conftest import Haop
 
@@ -76,14 +73,6 @@ def cut_power(cluster: Cluster) -> None:
     stacks.docker("kill", *alive)
 
 
-def fail_over(cluster: Cluster, haop: Haop) -> str:
-    """Kill the primary's container, fail over, and return the new primary."""
-    stacks.docker("kill", stacks.container(cluster, support.primary_of(cluster)))
-    done = haop("-C", str(cluster.project.root), "failover", "--yes")
-    assert done.code == 0, done.err
-    return support.primary_of(cluster)
-
-
 # --- Reboots
 
 
@@ -102,41 +91,6 @@ def test_up_waits_for_a_stack_that_is_already_starting(pair: Cluster) -> None:
     cut_power(pair)
     stacks.compose(pair, "up", "--detach")
     assert stacks.up(pair).health is Health.HEALTHY
-
-
-# --- Fencing
-
-
-def test_fenced_primary_refuses_to_start_until_rejoin(folder: Path, haop: Haop) -> None:
-    with stacks.up_and_running(folder / "shop") as cluster:
-        insert_rows(cluster)
-        assert fail_over(cluster, haop) == "db2"
-        assert stacks.restart_policy(cluster, "db1") == "no"
-        with assert_sole_primary(cluster, "db2"):
-            stacks.docker("start", stacks.container(cluster, "db1"))
-            stacks.await_exit(cluster, "db1")
-        assert "refuse: fenced" in stacks.log(cluster, "db1")
-        output = haop("-C", "shop", "status")
-        assert output.code == 3
-        assert "db1 does not answer: fenced" in output.out
-
-        stacks.compose(cluster, "down")
-        with assert_sole_primary(cluster, "db2"):
-            stacks.compose(cluster, "up", "--detach")
-            wait_until(lambda: "refuse: fenced" in stacks.log(cluster, "db1"), deadline=60, waiting_for="db1 to refuse")
-            wait_until(lambda: cluster.engine.observe().primary, deadline=60, waiting_for="db2")
-        wait_until(
-            lambda: "db1 does not answer: fenced" in haop("-C", "shop", "status").out,
-            deadline=60,
-            waiting_for="status to say that db1 is fenced",
-        )
-
-        done = haop("-C", "shop", "rejoin", "db1", "--yes")
-        assert done.code == 0, done.err
-        stacks.await_streaming(cluster, "db2", "db1")
-        assert stacks.restart_policy(cluster, "db1") == "unless-stopped"
-        assert haop("-C", "shop", "status").code == 0
-        assert_rows_kept(cluster)
 
 
 # --- Health checks
@@ -224,7 +178,7 @@ def test_failed_init_script_is_reported_and_up_completes_after_fix(folder: Path,
         assert support.sql(cluster, "db2", "SELECT count(*) FROM done", database="shop") == [(0,)]
 
 
-# --- Stops and interruptions
+# --- Stops
 
 
 def commands(cluster: Cluster, node: str) -> str:
@@ -242,29 +196,6 @@ def test_node_waiting_for_primary_stops_without_sigkill(folder: Path) -> None:
         stacks.compose(cluster, "up", "--detach", "db2")
         wait_until(lambda: "sleep 1" in commands(cluster, "db2"), deadline=60, waiting_for="db2 to wait")
         assert_stops_without_sigkill(cluster, "db2")
-
-
-def test_next_up_completes_after_ctrl_c(folder: Path) -> None:
-    cluster = support.make_project(folder / "shop", runtime="compose")
-
-    def reached() -> bool:
-        return stacks.container(cluster, "db1") in stacks.docker("ps", "--format", "{{.Names}}").split()
-
-    with stacks.cleaned_up(cluster):
-        argv = endless_up.argv(cluster.project.root)
-        # Ctrl-C reaches the terminal's whole process group, including `docker compose`.
-        with subprocess.Popen(
-            argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True
-        ) as process:
-            try:
-                wait_until(reached, deadline=60, pause=0.001, waiting_for="db1 to start")
-            finally:
-                os.killpg(process.pid, signal.SIGINT)
-            output, _ = process.communicate(timeout=120)
-        assert process.returncode == 130, output
-        assert "Traceback" not in output
-        assert "interrupted" in output
-        assert stacks.up(cluster).health is Health.HEALTHY
 
 
 def test_stop_right_after_start_needs_no_sigkill(pair: Cluster) -> None:

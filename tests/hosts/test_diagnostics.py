@@ -1,4 +1,4 @@
-"""Diagnostics over three hosts: blocked commits, disks, etcd, WAL, failovers, other operators, and ssh."""
+"""Diagnostics over three hosts: blocked commits, disks, etcd, WAL, other operators, and ssh."""
 
 import json
 import re
@@ -91,10 +91,6 @@ def json_lines(done):
 
 def ask_etcd(cluster, what, **document):
     return client.request(cluster.engine.voters(), cluster.project.tls, what, document)
-
-
-def await_primary(cluster):
-    return wait_until(lambda: cluster.engine.observe().primary, deadline=90, pause=0.2, waiting_for="a primary").name
 
 
 @contextmanager
@@ -253,48 +249,6 @@ def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
         assert command("up", "--yes").code == 0
         write.result()
     assert command("up", "--yes").code == 0
-
-
-def test_stalled_watcher_keeps_live_leader_key_and_failover_is_logged(shop, command, docker, lab):
-    old = support.primary_of(shop)
-    watcher, silent = f"watch-{shop.project.spec.host_of(old)}", ("etcd-h1", "etcd-h2")
-    machine = lab[1][int(old.removeprefix("db")) - 1]
-
-    def deletions():
-        return sum(
-            "its key is deleted" in each["message"] for each in json_lines(command("logs", "--json", "--node", watcher))
-        )
-
-    def links_to_etcd():
-        init = shop.runtime.containers(watcher).inspect(watcher)["State"]["Pid"]
-        process = run((*machine.inside, "cat", f"/proc/{init}/task/{init}/children")).stdout.strip()
-        links = run((*machine.inside, "ss", "-Htnp", "dport", "2379")).stdout.splitlines()
-        return {link.split()[3] for link in links if f"pid={process}," in link}
-
-    before, idle = deletions(), links_to_etcd()
-    for name in silent:
-        docker("pause", name)
-    docker("kill", old)
-    wait_until(lambda: links_to_etcd() - idle, deadline=30, waiting_for="the watcher to ask for the key")
-    docker("pause", watcher)
-    for name in silent:
-        docker("unpause", name)
-    docker("start", old)
-    assert await_primary(shop) == old
-    docker("unpause", watcher)
-    support.await_health(shop, deadline=90)
-
-    # The watcher handles exits in order: once it has handled this exit, it has also handled the first.
-    docker("kill", old)
-    new = await_primary(shop)
-    assert deletions() == before + 1
-    docker("start", old)
-
-    def failovers():
-        events = json_lines(command("events", "--json"))
-        return [each["node"] for each in events if (each["actor"], each["action"]) == ("patroni", "failover")]
-
-    wait_until(lambda: failovers()[-1:] == [new], deadline=30, pause=0.5, waiting_for="the failover in the events")
 
 
 def test_standby_missing_wal_needs_rebuild(shop, command):

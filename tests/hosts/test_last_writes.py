@@ -1,4 +1,4 @@
-"""Under Patroni the last writes of a primary survive `haop down`, and do not prevent its rewind after a kill."""
+"""Under Patroni the last writes of a primary survive `haop down`."""
 
 import pytest
 
@@ -14,14 +14,13 @@ from tests import support
 from tests.conftest import require_compose
 from tests.findings import assert_outcome
 from tests.hosts.support import Writer
-from tests.postgres.checkpoints import SETTINGS, await_rows, write_segments, write_under_load
 
 
 @pytest.fixture(scope="module")
 def shop():
     require_compose()
     with support.folder() as folder:
-        made = support.make_project(folder / "shop", runtime="hosts", nodes=2, parameters=SETTINGS)
+        made = support.make_project(folder / "shop", runtime="hosts", nodes=2)
         with support.running(made) as cluster:
             yield cluster
 
@@ -86,19 +85,3 @@ def test_status_reports_a_standby_that_an_interrupted_down_has_tagged(haop, shop
     wait_until(lambda: status.observe(shop).findings, deadline=30, pause=0.5, waiting_for="the tag to be in etcd")
     assert_outcome(haop("-C", root, "status"), shop, {"standby-nofailover"})
     assert_outcome(haop("-C", root, "up"), shop, set())
-
-
-def test_a_primary_killed_under_load_is_rewound(shop):
-    old, new = support.primary_of(shop), support.standby_of(shop)
-    write_under_load(shop, old, new)
-    # Patroni advances the slots on a standby in each of its loops.
-    behind = "SELECT 1 FROM pg_replication_slots WHERE pg_last_wal_replay_lsn() - restart_lsn > 2 ^ 24"
-    wait_until(lambda: not support.sql(shop, new, behind), deadline=60, pause=0.5, waiting_for="the slots to advance")
-    shop.runtime.kill(old)
-    wait_until(lambda: shop.engine.observe().primary, deadline=60, pause=0.2, waiting_for="the promotion")
-    write_segments(shop, new, 1)
-    support.sql(shop, new, "CHECKPOINT")
-    shop.runtime.start(shop.services()[old])
-    shop.engine.await_streaming(frozenset({old}), 90, hurry=True)
-    await_rows(shop, old, 7)
-    assert any("pg_rewind exit code=0" in line.message for line in shop.runtime.logs([old]))

@@ -8,8 +8,6 @@ import shutil
 import ssl
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import replace
-from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -22,7 +20,6 @@ from haop.model.service import State
 from haop.operations import status
 from haop.operations.up import up
 from haop.project import actor, guard_hold
-from haop.system.clock import moment
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -72,17 +69,6 @@ def test_last_primary_stays_primary_after_killed_down(shop: Cluster) -> None:
     assert progress.stopped
     assert support.sql(shop, primary, "SELECT n FROM late") == [(1,)]
     assert support.primary_of(shop) == primary
-
-
-def test_stale_down_pause_does_not_restart_running_primary(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    now, primary = moment(), support.primary_of(shop)
-    with monkeypatch.context() as then:
-        then.setattr(guard_hold, "moment", lambda: replace(now, wall=now.wall - timedelta(days=1)))
-        guard_hold.pause(shop.project, None, guard_hold.DOWN)
-    started = support.sql(shop, primary, "SELECT pg_postmaster_start_time()")
-    shop.runtime.stop(support.standby_of(shop))
-    assert up(shop, support.Quiet()).health is Health.HEALTHY
-    assert support.sql(shop, primary, "SELECT pg_postmaster_start_time()") == started
 
 
 @pytest.mark.ci

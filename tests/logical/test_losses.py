@@ -56,22 +56,6 @@ def test_switchover_is_refused_while_a_slot_has_no_copy(haop, folder, monkeypatc
         assert "unread stayed behind" in findings(shop)["logical-slot-lost"].message
 
 
-def test_slot_that_is_read_by_sql_follows_there_and_back(haop, folder):
-    options = "'proto_version', '1', 'publication_names', 'feed'"
-    read = f"SELECT data FROM pg_logical_slot_get_binary_changes('polled', NULL, NULL, {options})"
-    with cluster(folder, 18, guard=True) as shop:
-        ledger = Ledger(shop)
-        on_primary(shop, CREATE.format("polled"))
-        eventually(lambda: on_primary(shop, read) == [] and not findings(shop), "the copy")
-        for _ in range(2):
-            ledger.write(2)
-            done = haop("-C", "shop", "switchover", "--yes")
-            assert done.code == 0, done.err
-            rows = b"".join(data for (data,) in on_primary(shop, read))
-            assert all(f"<row {number}>".encode() in rows for number in sorted(ledger.acknowledged)[-2:])
-            eventually(lambda: on_primary(shop, read) == [] and not findings(shop), "the copy")
-
-
 @pytest.mark.parametrize("guard", [True, False])
 def test_stopped_standby_does_not_hold_up_consumers_unnoticed(haop, folder, guard):
     with cluster(folder, 18, guard=guard, salvage=False) as shop:

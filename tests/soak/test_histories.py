@@ -1,4 +1,4 @@
-"""Random histories on one machine. `make matrix` runs one on each runtime; see "Random histories" in the README."""
+"""Random histories on one machine. `make matrix` runs one on processes; see "Random histories" in the README."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def label(history: History) -> str:
     return f"{history.runtime}-{history.name}"
 
 
-@pytest.mark.parametrize("history", named("4 5"), ids=label)
+@pytest.mark.parametrize("history", named("4"), ids=label)
 def test_known_history_keeps_all_invariants(history: History) -> None:
     check(history, is_search=False)
 

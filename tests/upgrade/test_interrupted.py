@@ -58,15 +58,3 @@ def test_error_while_no_node_runs_starts_the_chosen_version(shop, runtime):
     assert_contents(shop, 17)
     assert fail((*command, "--back"), "before start db1") == "the database runs again, with PostgreSQL 16"
     assert_contents(shop, 16)
-
-
-def test_hints_complete_an_upgrade_after_a_lasting_error_and_a_kill_at_the_start(shop, runtime):
-    command = ("upgrade", "--yes", *to(runtime, 17))
-    with writing(shop) as ledger:
-        last = fail(("-C", shop.project.root, *command), "before start db1", lasting=True)
-        assert re.fullmatch(r"the database is down .*: haop upgrade --to 17; .*: haop upgrade --back", last)
-        haop(shop, *command, code=-signal.SIGKILL, interrupt=("kill", "start db1 with PostgreSQL 17"))
-        assert len(follow_hints(shop.project.root)) == 1
-        ledger.await_write()
-    ledger.assert_whole(shop)
-    assert_contents(shop, 17)

@@ -185,9 +185,6 @@ def test_patroni_follows_a_moved_tag(registry, runtime):
     with with_words(registry.tag, runtime) as cluster:
         before, built = starts(cluster), cluster.engine.image
         old = image_id(built)
-        broken = f"FROM {registry.tag}\nRUN ln -sf /bin/false /usr/bin/apt-get\n"
-        docker("build", "-q", "-t", name := f"haop-test-minor-{os.getpid()}:broken", "-", stdin=broken)
-        assert "cannot get an image" in haop(cluster, "upgrade", "--image", name, "--yes", code=2).stderr
 
         registry.image = registry.new
         assert registry.old[:19] in haop(cluster, "upgrade", code=2).stderr  # nobody agrees

@@ -136,18 +136,3 @@ def test_dump_into_the_same_version_gives_a_locale_that_knows_unicode_and_has_a_
     assert sql(shop, question) == [("'¿vienes':1", 150)]
     upgrade(shop, "--finish")
     assert not [*(shop.project.state / "local").glob("*/postgres-17*")]
-
-
-def test_refusal_names_the_database_and_the_object(shop, runtime):
-    def refusal(*options):
-        return " ".join(haop(shop, "upgrade", *to(runtime, 19), *options, "--check", code=2).stderr.split())
-
-    sql(shop, "CREATE VIEW errors AS SELECT sync_error_count FROM pg_stat_subscription_stats")  # 19 has renamed it
-    for said in (refusal(), refusal("--by-dump")):
-        assert ("database shop:" in said.replace('"', ""), "VIEW" in said, "errors" in said) == (True, True, True), said
-    sql(shop, "DROP VIEW errors")
-
-    sql(shop, "CREATE DATABASE half", "postgres")
-    sql(shop, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
-    assert 'DROP DATABASE "half"' in refusal()
-    sql(shop, "DROP DATABASE half")

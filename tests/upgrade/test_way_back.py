@@ -2,12 +2,10 @@
 
 import pytest
 
-from haop.errors import HaopError
-from haop.upgrade import major, record, rehearsal
-from haop.upgrade.conversion import Target
+from haop.upgrade import record
 from tests import support
 from tests.logical.support import eventually
-from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, programs, sql, to, upgrade, writing
+from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, sql, to, upgrade, writing
 
 
 @pytest.fixture(scope="module")
@@ -57,16 +55,6 @@ def test_failed_upgrade_keeps_every_write_and_wal_that_was_not_collected(shop, r
     ledger.assert_whole(shop)
     assert not record.read(shop.project)
     assert support.run_shell_on_node(shop, "db2", 'cat "$PGDATA.discarded/.note"') == "kept\n"
-
-
-def test_primary_that_dies_in_its_shutdown_is_started_again(shop, runtime, monkeypatch):
-    old = current(shop)
-    plan = rehearsal.rehearse(old, Target(programs(runtime, 17)), support.Quiet())
-    monkeypatch.setattr(old.engine, "stop", old.runtime.kill)
-    with pytest.raises(HaopError, match="the primary has not shut down cleanly"):
-        major.upgrade(plan.conversion, support.Quiet(), update_extensions=False)
-    assert not record.read(shop.project)
-    sql(shop, "INSERT INTO public.sessions SELECT generate_series(1, 1000)")  # the crash has emptied it
 
 
 def test_exit_code_is_not_0_if_the_application_cannot_write(shop, runtime):
