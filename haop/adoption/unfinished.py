@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from haop.project import Project
+from haop.project import Project, locks
 from haop.project.unfinished import Unfinished, interrupted
 
 _OWN = frozenset({"adopt", "adopt --undo", "doctor", "report"})
@@ -19,6 +19,10 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
     elif found and (found.override or found.dump) and not found.moved:
         message = "the adoption was interrupted before the cluster got the data"
         hint = f"complete it: {found.command(project.root)}; or abandon it: haop adopt --undo"
+    elif found and found.moved and not found.done and not locks.command(project):
+        finding = interrupted("interrupted: haop adopt", f"complete it: {found.command(project.root)}")
+        yield Unfinished(finding, includes_up=True)
+        return
     else:
         return
     yield Unfinished(interrupted(message, hint), _OWN, may_look=False)

@@ -16,6 +16,7 @@ from haop.project.record_file import Damaged
 
 ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})
 _COMMAND_THAT_CHANGES = re.compile(r"\bhaop (up|failover|rejoin|rebuild|switchover|restart|restore|drill)\b")
+_ONLY_UP = re.compile(r"([\w ]+: )?haop up")
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,7 @@ class Unfinished:
     finding: Finding
     own_commands: Collection[str] = ()  # only these and `ALWAYS_ALLOWED` may change the cluster; none: all may
     may_look: bool = True  # whether other commands may read the cluster
+    includes_up: bool = False  # its command does what `haop up` does, which is allowed but would not complete it
 
     def allows(self, command: str, *, changing: bool) -> bool:
         is_open = not self.own_commands or (self.may_look and not changing)
@@ -69,8 +71,11 @@ def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> li
     """These findings, with hints that complete unfinished work instead of a part of it."""
     mended = leading_out(project)
     repairs = {finding.node: finding.hint for finding in found if finding.code == "interrupted"}
+    whole = next((work.finding.hint for work in find(project) if work.includes_up), None) if repairs else None
 
     def hint(finding: Finding) -> str | None:
+        if whole and _ONLY_UP.fullmatch(finding.hint or "") and mended(finding.hint) == finding.hint:
+            return whole
         repair = repairs.get(finding.node) or repairs.get(None)  # without a node: of the whole cluster
         needs_rejoin = finding.code == "fenced" and f"haop rejoin {finding.node}" in (finding.hint or "")
         return mended(repair if repair and needs_rejoin else finding.hint)

@@ -59,6 +59,7 @@ STATES = {
     "dump": lambda project: begin_upgrade(project, Phase.STARTING, after=17),
     "minor upgrade": lambda project: upgrade.write_minor(project, set()),
     "adoption": begin_adoption,
+    "switched adoption": lambda project: begin_adoption(project, moved=True),
     "undo": lambda project: begin_adoption(project, released=True),
     "move": lambda project: moved.set_departure(project, moved.Departure("/elsewhere", "db1", "0/1")),
     "restore": lambda project: replacement.begin(project, "restore"),
@@ -94,6 +95,16 @@ def test_node_that_an_interrupted_command_has_left_fenced_needs_only_its_repair(
     STATES[state](project)
     fenced = Finding(code="fenced", severity=Severity.ERROR, node=node, message="", hint=hint)
     assert unfinished.with_hints_that_lead_out(project, [fenced, *unfinished.findings(project)])[0].hint == expected
+
+
+def test_adoption_that_has_moved_the_data_is_completed_by_adopt_and_not_by_up(project):
+    STATES["switched adoption"](project)
+    absent = Finding(code="unreachable", severity=Severity.ERROR, node="db2", message="", hint="haop up")
+    found = unfinished.with_hints_that_lead_out(project, [absent, *unfinished.findings(project)])
+    assert [each.hint for each in found] == [f"complete it: haop adopt db {project.root}"] * 2
+    unfinished.require_allowed(project, "up", changing=True)
+    begin_adoption(project, moved=True, done=True)
+    assert not list(unfinished.findings(project))
 
 
 @pytest.mark.parametrize("damage", DAMAGE, ids=range(len(DAMAGE)))
