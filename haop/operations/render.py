@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations import placement
-from haop.project import Project, actor, applied, rendering
+from haop.project import GUEST_SERVICE_FILE, Project, actor, applied, rendering
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -104,11 +104,12 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
             {project.stack / parent for name in changes.diffs for parent in PurePosixPath(name).parents}
         ):
             if not folder.exists():
-                folder.mkdir()
+                state_file.make_folder(folder)
                 folder.chmod(0o755)  # regardless of the umask: the services' users read them
         for name in changes.diffs:
             mode = 0o755 if name.endswith(".sh") else 0o644  # readable for the servers' user
-            state_file.replace(project.stack / name, files[name], mode=mode, durable=False)  # it can be rendered again
+            # A file that a power cut has emptied is rendered again, but the owner's own Compose files need this one.
+            state_file.replace(project.stack / name, files[name], mode=mode, durable=name == GUEST_SERVICE_FILE)
         state_file.replace(project.state / _MANIFEST, json.dumps({name: _digest(text) for name, text in files.items()}))
         project.record("render", "done", at=SYSTEM_CLOCK.now(), detail=summary(changes.diffs))
     return changes

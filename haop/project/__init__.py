@@ -37,7 +37,7 @@ CURRENT, NEXT = ".current", ".new"  # see `haop.project.applied`
 _APPLIED_CONFIGURATION = f"{records.APPLIED}/project/{CURRENT}"
 _DEFAULT_PLACEMENT = Placement()
 _NAMED_PROJECT = re.compile(r"# The database runs in the cluster of (.*)/haop\.toml")  # endpoint/override.yaml.j2
-_GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
+GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
 _VARIABLE = re.compile(r"\$\{\w+[^}]*\}|^\$[A-Z_][A-Z0-9_]*$")
@@ -373,7 +373,7 @@ def find(start: Path) -> Path:
 
 def adopted_projects(application: Path) -> list[Path]:
     """The projects in an application's folder that have had its database service."""
-    guests = (each for each in application.glob("*/") if os.path.isfile(each / STACK / _GUEST_SERVICE_FILE))  # noqa: PTH113 - it never raises
+    guests = (each for each in application.glob("*/") if os.path.isfile(each / STACK / GUEST_SERVICE_FILE))  # noqa: PTH113 - it never raises
     return [*filter(_is_project, guests)]
 
 
