@@ -41,6 +41,8 @@ SILENT_HOST = (
     "check its host; it may be running there. If the host is lost: write a new machine into its table of haop.toml, "
     "then: haop up --prune"
 )
+# If the power fails while Docker starts a container, Docker itself keeps the container's port after the boot.
+_FREE_THE_PORT = "stop the program that has its port (after a power cut, restart Docker)"
 
 
 def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
@@ -302,6 +304,8 @@ def _unreachable(node: Unreachable) -> Finding:
             hint = f"read its log: haop logs --node {node.name}"
         case service:
             hint = SILENT_HOST if service.state is State.UNKNOWN else "haop up"
+    if node.service.problem is Problem.PORT_IN_USE:
+        hint = f"{_FREE_THE_PORT}; then {hint}"
     return Finding(
         code="fenced" if node.service.fenced else "unreachable",
         severity=Severity.ERROR,
@@ -482,6 +486,8 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
                 hint = SILENT_HOST
             elif guest := spec.sidecars[name].guest_of:
                 hint = f"in your folder: docker compose up --detach {guest}; if that fails: haop adopt {guest}"
+            if service.problem is Problem.PORT_IN_USE:
+                hint = f"{_FREE_THE_PORT}; then {hint}"
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own
             yield Finding(

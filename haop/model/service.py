@@ -118,6 +118,7 @@ class Problem(StrEnum):
     OUT_OF_MEMORY = "out of memory: the kernel killed it"
     CUT_OFF = "disconnected from the network"
     NOT_MOUNTED = "its folder is missing, or its disk is not mounted"
+    PORT_IN_USE = "another program uses its port"
     UNHEALTHY = "unhealthy"  # its own health check failed
 
 

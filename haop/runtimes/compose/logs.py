@@ -44,15 +44,13 @@ def _problem(state: Mapping[str, Any]) -> Problem | None:
         return Problem.OUT_OF_MEMORY
     if (state["Restarting"] and state["ExitCode"] == _NOT_MOUNTED) or _NO_SOURCE.search(state["Error"]):
         return Problem.NOT_MOUNTED
-    return None
+    return Problem.PORT_IN_USE if _PORT_IN_USE.search(state["Error"]) else None
 
 
 def exit_reason(state: Mapping[str, Any]) -> str | None:
     """Why a stopped container exited; None if it never ran."""
     if problem := _problem(state):
         return problem
-    if _PORT_IN_USE.search(state["Error"]):
-        return "another program uses its port"
     if state["FinishedAt"].startswith(_ZERO_TIME):
         return None
     return f"exit code {state['ExitCode']}" + (f": {state['Error']}" if state["Error"] else "")
