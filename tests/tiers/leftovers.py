@@ -11,8 +11,10 @@ from pathlib import Path
 import psutil
 
 from haop.project.placement import home_of
+from tests.server import kernel
 
-_FOLDER = re.compile(r"haop-(?:test|hosts)-(\d+)-\w+")  # of support.folder and lab.hosts, with the id of their process
+# Of support.folder, lab.hosts and server_from, with the id of their process.
+_FOLDER = re.compile(r"haop-(?:test|hosts|server)-(\d+)-\w+")
 _PARENTS = {Path(tempfile.gettempdir()), Path("/var/tmp")}  # noqa: S108 - as in lab.py
 _PROJECT = "com.docker.compose.project"
 _IDENTITY = '{{index .Labels "io.haop.id"}}'
@@ -23,14 +25,19 @@ def remove_all(parents=_PARENTS):
     # An interrupted test may have removed its folder, and not its containers.
     of_stacks = {folder for _, where in _stacks() for folder in Path(where).parents if folder.parent in parents}
     for folder in sorted(of_stacks.union(*(parent.glob("haop-*") for parent in parents))):
-        if (found := _FOLDER.fullmatch(folder.name)) and not psutil.pid_exists(int(found[1])):
+        if is_abandoned(folder):
             print(f"removing what an interrupted run has left: {folder}")
             remove(folder)
 
 
+def is_abandoned(folder):
+    return (found := _FOLDER.fullmatch(folder.name)) and not psutil.pid_exists(int(found[1]))
+
+
 def remove(folder):
-    """End the processes that name the folder, and remove its stacks, file systems and simulated network."""
-    _kill_processes(folder)  # first, because a guard would start the containers again
+    """End the processes that name the folder, and remove its server, stacks, file systems and simulated network."""
+    kernel.remove(folder)
+    _kill_processes(folder)  # before the stacks, because a guard would start the containers again
     _remove_stacks(folder)
     mounts = [each.mountpoint for each in psutil.disk_partitions(all=True)]
     for mount in sorted((each for each in mounts if Path(each).is_relative_to(folder)), reverse=True):
