@@ -6,7 +6,7 @@ from enum import StrEnum
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec
 from haop.model.finding import Finding, Severity
 from haop.model.server import Role, Server, version
-from haop.model.service import Problem, ServiceState, State
+from haop.model.service import Problem, ServiceState, State, start_hint
 from haop.model.settings import ARCHIVE, quorum
 from haop.model.status import (
     FULL,
@@ -41,8 +41,6 @@ SILENT_HOST = (
     "check its host; it may be running there. If the host is lost: write a new machine into its table of haop.toml, "
     "then: haop up --prune"
 )
-# If the power fails while Docker starts a container, Docker itself keeps the container's port after the boot.
-_FREE_THE_PORT = "stop the program that has its port (after a power cut, restart Docker)"
 
 
 def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
@@ -304,8 +302,7 @@ def _unreachable(node: Unreachable) -> Finding:
             hint = f"read its log: haop logs --node {node.name}"
         case service:
             hint = SILENT_HOST if service.state is State.UNKNOWN else "haop up"
-    if node.service.problem is Problem.PORT_IN_USE:
-        hint = f"{_FREE_THE_PORT}; then {hint}"
+    hint = start_hint(node.service.problem, hint)
     return Finding(
         code="fenced" if node.service.fenced else "unreachable",
         severity=Severity.ERROR,
@@ -486,8 +483,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
                 hint = SILENT_HOST
             elif guest := spec.sidecars[name].guest_of:
                 hint = f"in your folder: docker compose up --detach {guest}; if that fails: haop adopt {guest}"
-            if service.problem is Problem.PORT_IN_USE:
-                hint = f"{_FREE_THE_PORT}; then {hint}"
+            hint = start_hint(service.problem, hint)
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own
             yield Finding(

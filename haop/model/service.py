@@ -119,7 +119,24 @@ class Problem(StrEnum):
     CUT_OFF = "disconnected from the network"
     NOT_MOUNTED = "its folder is missing, or its disk is not mounted"
     PORT_IN_USE = "another program uses its port"
+    RULES_REMOVED = "a reload of the firewall has removed Docker's rules"
     UNHEALTHY = "unhealthy"  # its own health check failed
+
+
+_BEFORE_A_START: Mapping[Problem | None, str] = {
+    # If the power fails while Docker starts a container, Docker itself keeps the container's port after the boot.
+    Problem.PORT_IN_USE: "stop the program that has its port (after a power cut, restart Docker)",
+    Problem.RULES_REMOVED: "restart Docker",
+}
+
+
+def start_hint(problem: Problem | None, hint: str) -> str:
+    """The hint that starts a service, preceded by what only the machine's administrator can do about its problem.
+
+    >>> start_hint(Problem.RULES_REMOVED, "haop up"), start_hint(None, "haop up")
+    ('restart Docker; then haop up', 'haop up')
+    """
+    return f"{_BEFORE_A_START[problem]}; then {hint}" if problem in _BEFORE_A_START else hint
 
 
 @dataclass(frozen=True, slots=True)

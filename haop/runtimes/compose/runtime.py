@@ -35,6 +35,7 @@ from haop.model.service import (
     Service,
     ServiceState,
     State,
+    start_hint,
 )
 from haop.project import Project, applied, own_folder
 from haop.runtimes import fence_marker
@@ -389,7 +390,12 @@ class ComposeRuntime(Runtime):
             self._networks.join_others(service.name)
         if marker != fence_marker.FENCED and not fence_marker.is_rebuild(marker):
             self.stack.containers.set_restart(service.name, "unless-stopped")
-        self.stack.containers.start(service.name)
+        try:
+            self.stack.containers.start(service.name)
+        except HaopError as error:
+            if problem := container_logs.port_problem(error.message):
+                error.hint = start_hint(problem, "haop up")
+            raise
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
         """PostgreSQL's fast shutdown; a node script that is still cloning or searching for a primary exits at once."""
