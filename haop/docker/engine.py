@@ -118,7 +118,11 @@ def translate_errors(what: str) -> Iterator[None]:
             f"cannot {what}: Docker does not answer any more", hint="check Docker: docker info"
         ) from error
     except (DockerException, requests.RequestException) as error:
-        raise HaopError(f"cannot {what}: {_message(error)}", hint="check Docker: docker info") from error
+        is_full = "no space left on device" in _message(error)
+        hint = (
+            "make room on Docker's disk; see what uses it: docker system df" if is_full else "check Docker: docker info"
+        )
+        raise HaopError(f"cannot {what}: {_message(error)}", hint=hint) from error
 
 
 def with_retries(call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:

@@ -19,6 +19,8 @@ from pathlib import PurePosixPath
 from typing import IO, Any, Protocol, TypeVar, cast
 
 import docker
+import requests
+from docker.errors import create_api_error_from_http_exception
 from requests import Response
 from urllib3.exceptions import HTTPError, ReadTimeoutError
 
@@ -256,8 +258,10 @@ class ContainerFiles:
             if answer.status_code == HTTPStatus.NOT_FOUND:
                 self._containers.require(service)
                 return None
-            answer.raise_for_status()
-            return _stat_of(answer)
+            if answer.ok:
+                return _stat_of(answer)
+        with self._archive(service, path) as archive:  # the answer to HEAD has no body, which would have the reason
+            return {**archive.stat} if archive else None
 
     def read_chunks(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """The bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read.
@@ -328,7 +332,8 @@ class ContainerFiles:
                     self._containers.require(service)
                     yield None
                     return
-                answer.raise_for_status()
+                if not answer.ok:
+                    create_api_error_from_http_exception(requests.HTTPError(response=answer))
                 try:
                     with tarfile.open(fileobj=cast("IO[bytes]", answer.raw), mode="r|", bufsize=_CHUNK) as content:
                         yield _Archive(content, _stat_of(answer))

@@ -152,3 +152,16 @@ def test_kept_wal_that_is_cut_short_is_read_again(tmp_path: Path, length: int) -
         "1": SEGMENT,
         "2": SEGMENT,
     }
+
+
+def test_full_disk_is_named_although_the_answer_to_head_has_no_reason():
+    def failure(body):
+        answer = requests.Response()
+        answer.status_code, answer.raw = 500, io.BytesIO(body)
+        return lambda *_, **__: answer
+
+    docker = Docker()
+    docker.head, docker.get = failure(b""), failure(b'{"message": "mkdir merged: no space left on device"}')
+    with pytest.raises(HaopError, match="in db1: mkdir merged: no space left on device") as raised:
+        docker.files.size("db1", PurePosixPath("/file"))
+    assert raised.value.hint.startswith("make room")
