@@ -23,9 +23,11 @@ version_is_before() {  # a version 1.x
 
 configure() {
     if [ -f "$HAOP_SECRETS/ca.crt" ]; then
+        # Without client_tls_ca_file, PgBouncer needs the system's certificates, which an image may lack.
         tls="server_tls_sslmode = verify-full
 server_tls_ca_file = $HAOP_SECRETS/ca.crt
 client_tls_sslmode = $HAOP_TLS
+client_tls_ca_file = $HAOP_SECRETS/ca.crt
 client_tls_cert_file = $HAOP_SECRETS/server.crt
 client_tls_key_file = $HAOP_SECRETS/server.key"
     else

@@ -32,7 +32,6 @@ add_programs() {
     # Debian builds BusyBox without Alpine's cksum, flock and nice.
     for name in bash busybox cksum flock gosu nice zstd; do copy_program "$name" bin; done
     copy_program pgbouncer opt
-    cp --parents /etc/ssl/certs/ca-certificates.crt . # PgBouncer does not start without them
     for name in $(busybox --list | grep -vE '^(xz|dpkg.*)$'); do
         [ -e "bin/$name" ] || ln -s busybox "bin/$name"
     done
