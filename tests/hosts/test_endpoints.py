@@ -74,7 +74,7 @@ def test_leader_that_is_cut_off_is_not_trusted_even_if_its_patroni_hangs(site):
     old = site.primary
     machine, patroni = (
         site.machine(old),
-        "for each in /proc/[0-9]*; do grep -qs 'bin/patron[i]' $each/cmdline && kill -$0 ${each#/proc/}; done; true",
+        "for each in /proc/[0-9]*; do grep -qs 'agent.patron[i]' $each/cmdline && kill -$0 ${each#/proc/}; done; true",
     )
     containers = site.cluster.runtime.containers(old)
     containers.execute(old, "sh", "-c", patroni, "STOP")
