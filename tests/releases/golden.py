@@ -32,7 +32,7 @@ def add(kind: str, names: Iterable[str]) -> set[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--json", choices=("local", "compose"))
+    parser.add_argument("--json", choices=("local", "compose", "hosts"))
     parser.add_argument("--commit")
     options = parser.parse_args()
     with released(options.commit) if options.commit else nullcontext(CURRENT) as version:

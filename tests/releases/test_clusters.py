@@ -111,6 +111,7 @@ def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
     ("runtime", "commit"),
     [
         ("local", FIRST),
+        ("local", SECOND),
         pytest.param("local", LAST, marks=pytest.mark.core),
         ("compose", THIRD),  # the last release without an applied copy
         ("compose", LAST),
@@ -182,10 +183,11 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
-def test_cluster_is_restored_from_the_offsite_store_alone(runtime):
+@pytest.mark.parametrize("commit", [THIRD, LAST])  # the next test has a store of the second
+def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
-    with Store("127.0.0.1").running() as store, released(LAST) as old, project_of(old, runtime) as project:
+    with Store("127.0.0.1").running() as store, released(commit) as old, project_of(old, runtime) as project:
         repository = project.with_name("backups")
         start(old, project)
         write(old, project, 1, 10)

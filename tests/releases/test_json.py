@@ -11,7 +11,7 @@ SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
 
 
 @pytest.mark.timeout(1500)
-@pytest.mark.runtimes("local", "compose", ci="local")  # Patroni has no keys of its own
+@pytest.mark.runtimes("local", "compose", "hosts", ci="local")  # each deployment prints keys of its own
 def test_every_golden_key_is_printed(runtime):
     promised = golden.read(f"json-{runtime}") - SUPERSEDED
     assert promised

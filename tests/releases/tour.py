@@ -71,6 +71,8 @@ class Tour:
         self.visit("check", "--contents")
         (self.project / ".env").chmod(0o644)
         self.visit("doctor", "--fix", "--yes", code=None)  # its findings also depend on this machine
+        if load(self.project).spec.runtime == "hosts":
+            return  # no guard runs there, and the kit's documents are those of the other runtimes
         self.visit("guard status")
         for route, document in self.version.script("health.py", cwd=self.project).items():
             self.found |= {f"haop.django.urls {route}: {key}" for key in keys(document)}
@@ -146,7 +148,7 @@ class Tour:
 
 
 def json_keys(version: Version, runtime: str) -> set[str]:
-    """The JSON keys on that runtime. The local runtime covers most documents; Compose adds its own."""
+    """The JSON keys on that runtime. The local runtime covers most documents; the others add their own."""
     with project_of(version, runtime) as project:
         tour = Tour(version, project)
         if version.name != FIRST:  # a harmless finding, so that no list of findings is empty
