@@ -6,7 +6,6 @@ services:
     environment:
       POSTGRES_USER: shop
       POSTGRES_PASSWORD: only-for-this-test
-      POSTGRES_INITDB_ARGS: --locale=C --encoding=UTF8 # for pg_upgrade: the image of 18 may have another glibc
     volumes: ["data:/var/lib/postgresql/data"]
   writer:
     image: postgres:17

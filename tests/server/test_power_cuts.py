@@ -78,10 +78,11 @@ def test_restore(owner):
 
 
 def test_upgrade(owner):
-    upgrade = "haop upgrade --to 18 --yes"
+    """By a dump, because pg_upgrade needs two images with the same glibc, and minor releases that fit."""
+    upgrade = "haop upgrade --to 18 --by-dump --yes"
     owner.cut_power_during(upgrade, "after stop the standbys, and set their data aside")
     owner.cut_power_during(upgrade, "after start db. with PostgreSQL 18")
-    owner.follow_hint("haop upgrade --to 18", "--yes")
+    owner.follow_hint("haop upgrade --to 18 --by-dump", "--yes")
     owner.cut_power()
     owner.check()
     assert owner.sql("SHOW server_version").startswith("18")
