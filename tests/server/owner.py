@@ -111,8 +111,8 @@ class Owner:
                 raise
             self.cut_power()
 
-    def follow_hint(self, command: str, *options: str) -> None:
-        """Run the command, which must be the first one that `haop status` names."""
+    def hinted(self, command: str) -> str:
+        """The command with --yes, once it is the first one that `haop status` names."""
 
         def is_first_hint() -> None:
             problems = self.problems()
@@ -120,13 +120,14 @@ class Owner:
             assert (named and named[0].strip()) == command, problems
 
         eventually(is_first_hint)
-        self.run(" ".join((command, *options)))
+        return f"{command} --yes"
 
     def check(self) -> None:
         """The application writes, and has all its rows; its standby streams, its backups go on, and haop agrees."""
         self.await_writes()
         eventually(self._standby_streams)
         eventually(self._wal_reaches_backups, uuid.uuid4().hex)
+        eventually(self._has_base_backup)
         eventually(self._has_no_problem)
         self.check_application()
         print(f"{time.strftime('%T')} checked")
@@ -149,6 +150,9 @@ class Owner:
         self.sql(f"SELECT pg_logical_emit_message(true, '{mark}', '{mark}')")
         segments = self.server.path(f"{BACKUPS}/shop").glob("wal/*.partial")
         assert any(_contains(segment, mark) for segment in segments), "new WAL does not reach the backups"
+
+    def _has_base_backup(self) -> None:
+        assert any(self.server.path(f"{BACKUPS}/shop/backups").glob("[0-9]*Z")), "there is no base backup"
 
     def _has_no_problem(self) -> None:
         problems = self.problems()

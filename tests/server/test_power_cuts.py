@@ -10,18 +10,18 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(1800)]
 
 
 def test_adoption(newcomer):
-    owner, resume = newcomer, "haop adopt db"
+    owner = newcomer
     owner.cut_power_during(ADOPT, "after create containers")
     owner.check_application()
     owner.cut_power_during(ADOPT, "after start db1 and db")
-    owner.follow_hint(resume, "--yes")
+    owner.run(owner.hinted("haop adopt db"))
     owner.cut_power()
     owner.check()
     owner.run("haop drill restore --yes")
 
 
 def test_up(owner):
-    """Each change needs new containers for both nodes."""
+    """The change needs new containers for both nodes."""
     owner.edit(CONFIG, r"^\[compose\].*", '[compose]\nshm_size = "300m"')
     owner.cut_power_during("haop up --yes", "after restart db2")
     owner.check()
@@ -71,7 +71,7 @@ def test_port_that_docker_keeps(owner):
 def test_restore(owner):
     with mistake(owner) as restore:
         owner.cut_power_during(restore, "after stop all nodes")
-        owner.follow_hint("haop up")
+        owner.run(owner.hinted("haop up"))
     with mistake(owner) as restore:
         owner.run(restore)
         owner.cut_power()
@@ -79,10 +79,10 @@ def test_restore(owner):
 
 def test_upgrade(owner):
     """By a dump, because pg_upgrade needs two images with the same glibc, and minor releases that fit."""
-    upgrade = "haop upgrade --to 18 --by-dump --yes"
-    owner.cut_power_during(upgrade, "after stop the standbys, and set their data aside")
-    owner.cut_power_during(upgrade, "after start db. with PostgreSQL 18")
-    owner.follow_hint("haop upgrade --to 18 --by-dump", "--yes")
+    upgrade = "haop upgrade --to 18 --by-dump"
+    owner.cut_power_during(f"{upgrade} --yes", "after stop the standbys, and set their data aside")
+    owner.cut_power_during(owner.hinted(upgrade), "after start db. with PostgreSQL 18")
+    owner.run(owner.hinted(upgrade))
     owner.cut_power()
     owner.check()
     assert owner.sql("SHOW server_version").startswith("18")
