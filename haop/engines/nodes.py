@@ -132,6 +132,7 @@ def observe_servers(spec: ClusterSpec, runtime: Runtime, admin: Login) -> Cluste
         endpoint, service = runtime.endpoint(name), ServiceState(State.UNKNOWN)
         try:
             with connected(endpoint, admin) as session:
+                observe.require_node(session, spec, name)
                 return Reachable(name=name, endpoint=endpoint, service=service, server=observe.server_state(session))
         except Unanswered as error:
             return Unreachable(name=name, endpoint=endpoint, service=service, reason=error.message)

@@ -24,17 +24,17 @@ from haop.guard.observations import Answer, ClientAccepted, Miss, Observation, S
 from haop.guard.problems import Problems, describe_error, run_supervised
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.model.service import Endpoint, State
+from haop.model.service import State
 from haop.model.status import NoAnswer
 from haop.postgres.connection import (
     BoundedConnection,
-    Login,
     Unanswered,
     classify_sqlstate,
     opened,
     query,
     statement_failure,
 )
+from haop.postgres.observe import require_node
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -191,9 +191,8 @@ class Probes:
             pause = min([_STOPS_SECONDS, *(limit - seconds for seconds in stopped.values() if seconds < limit)])
 
     def _poll(self, name: str) -> None:
-        endpoint, login = self._cluster.runtime.endpoint(name), self._cluster.accounts.admin
         answered, state, is_reopened = time.monotonic(), None, False
-        with ProbeConnection(endpoint, login) as server:
+        with ProbeConnection(self._cluster, name) as server:
             while not self._until.is_set():
                 try:
                     result = server.probe(_PROBE_SECONDS)
@@ -255,13 +254,12 @@ class Probes:
 
     def _connect(self, name: str) -> None:
         """Probe with new connections; only a primary, because a standby that refuses them is no reason to act."""
-        endpoint, login = self._cluster.runtime.endpoint(name), self._cluster.accounts.admin
         pause = _CONNECT_SECONDS
         while not self._until.wait(pause):
             if name not in self._primaries:
                 continue
             try:
-                try_connect(endpoint, login)
+                try_connect(self._cluster, name)
             except Unanswered as error:
                 pause = _RETRY_SECONDS
                 self._publish(Miss(name, time.monotonic(), error.kind, error.message, new_client=True))
@@ -319,9 +317,10 @@ class ProbeResult:
 class ProbeConnection:
     """A persistent connection for repeated probes. A late answer is still accepted: a slow server is not down."""
 
-    def __init__(self, endpoint: Endpoint, login: Login) -> None:
-        self._endpoint = endpoint
-        self._login = login
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self._spec, self._name = cluster.project.spec, name
+        self._endpoint = cluster.runtime.endpoint(name)
+        self._login = cluster.accounts.admin
         self._connection: BoundedConnection | None = None
         self._waiting = False
         self._statement = b""
@@ -347,6 +346,7 @@ class ProbeConnection:
         try:
             if self._connection is None:
                 self._connection = opened(self._endpoint, self._login, name="haop guard")
+                require_node(self._connection, self._spec, self._name)
                 self._statement = f"PREPARE pulse AS {query('guard/pulse')}; EXECUTE pulse".encode()
             if not self._waiting:
                 self._connection.pgconn.send_query(self._statement)
@@ -364,14 +364,15 @@ class ProbeConnection:
             raise
 
 
-def try_connect(endpoint: Endpoint, login: Login) -> None:
+def try_connect(cluster: Cluster, name: str) -> None:
     """Connect like a new client, run a query and disconnect.
 
     Raises:
         Unanswered: the server refused the connection or did not answer.
     """
-    with opened(endpoint, login, name="haop guard") as connection:
+    with opened(cluster.runtime.endpoint(name), cluster.accounts.admin, name="haop guard") as connection:
         try:
+            require_node(connection, cluster.project.spec, name)
             connection.execute("SELECT 1")
         except psycopg.Error as error:
             raise statement_failure(error) from error

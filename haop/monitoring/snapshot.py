@@ -4,7 +4,7 @@ import json
 import platform
 import threading
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,8 +23,8 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
 from haop.model.health import assess, commits_wait, health
 from haop.model.server import Server
-from haop.model.service import DiskFacts, Endpoint, ServiceState, State
-from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable
+from haop.model.service import DiskFacts, ServiceState, State
+from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.model.text import one_line
 from haop.monitoring import messages, tracker
 from haop.monitoring.observation import Observation
@@ -32,7 +32,7 @@ from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
 from haop.postgres import examine, observe, stats
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, opened, statement_failure
+from haop.postgres.connection import BoundedConnection, Unanswered, opened, statement_failure
 from haop.postgres.stats import ServerStats
 from haop.project import Event, guard_hold, relation
 from haop.project.relation import Contact
@@ -55,10 +55,10 @@ Topology: TypeAlias = frozenset[tuple[str, str]]  # the nodes that answer, with 
 class _ServerConnection:
     """A persistent connection to one server, reopened after an error."""
 
-    def __init__(self, endpoint: Endpoint, login: Login, other_nodes: Collection[str]) -> None:
-        self._other_nodes = other_nodes
-        self._endpoint = endpoint
-        self._login = login
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self._spec, self._name = cluster.project.spec, name
+        self._endpoint = cluster.runtime.endpoint(name)
+        self._login = cluster.accounts.admin
         self._link: BoundedConnection | None = None
 
     def fetch(self) -> tuple[Server, ServerStats]:
@@ -70,7 +70,7 @@ class _ServerConnection:
         try:
             if not self._link:
                 self._link = opened(self._endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS)
-                self._require_own_node(self._link)
+                observe.require_node(self._link, self._spec, self._name)
             server = observe.server_state(self._link)
             return server, stats.read(self._link, server.version_num // 10000)
         except psycopg.Error as error:
@@ -79,11 +79,6 @@ class _ServerConnection:
         except Unanswered:
             self.close()
             raise
-
-    def _require_own_node(self, link: BoundedConnection) -> None:
-        """After a power cut Docker may forward the port of a stopped node to the node that has got its address."""
-        if (name := link.execute("SHOW cluster_name").fetchall()[0][0]) in self._other_nodes:
-            raise Unanswered(NoAnswer.REFUSED, f"its port leads to {name}")
 
     def close(self) -> None:
         if self._link is not None:
@@ -203,14 +198,7 @@ class Sampler:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        spec = cluster.project.spec
-        names = {node.name for node in spec.nodes} - {spec.name}  # Patroni's servers all have the cluster's name
-        self._connections = {
-            node.name: _ServerConnection(
-                cluster.runtime.endpoint(node.name), cluster.accounts.admin, names - {node.name}
-            )
-            for node in spec.nodes
-        }
+        self._connections = {node.name: _ServerConnection(cluster, node.name) for node in cluster.project.spec.nodes}
         self._pool = ThreadPoolExecutor(len(self._connections), thread_name_prefix="metrics")
         self._events: dict[str, Event] = {}
         self._newest_event: str | None = None

@@ -6,10 +6,23 @@ from typing import Any
 from psycopg import Cursor
 from psycopg.rows import dict_row
 
+from haop.model.config.spec import ClusterSpec
 from haop.model.lsn import Lsn
 from haop.model.server import AbsolutePath, Archiving, Fork, Role, Sender, Server, Slot
-from haop.postgres.connection import BoundedConnection, query
+from haop.model.status import NoAnswer
+from haop.postgres.connection import BoundedConnection, Unanswered, query
 from haop.postgres.settings import endpoint_in
+
+
+def require_node(connection: BoundedConnection, spec: ClusterSpec, name: str) -> None:
+    """After a power cut Docker may forward the port of a stopped node to the node that has got its address.
+
+    Raises:
+        Unanswered: the session is on another node of the cluster. Also the driver's errors.
+    """
+    others = {node.name for node in spec.nodes} - {name, spec.name}  # Patroni's servers all have the cluster's name
+    if (found := connection.execute("SHOW cluster_name").fetchall()[0][0]) in others:
+        raise Unanswered(NoAnswer.REFUSED, f"its port leads to {found}")
 
 
 def server_state(connection: BoundedConnection) -> Server:

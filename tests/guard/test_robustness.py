@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from haop.cluster import Cluster
+from haop.engines.nodes import observe_servers
 from haop.errors import HaopError
 from haop.guard import process
 from haop.guard.actions import Actions
@@ -24,6 +25,7 @@ from haop.guard.probes import ProbeConnection, try_connect
 from haop.guard.problems import Problems
 from haop.operations import status
 from haop.operations.up import up
+from haop.postgres.connection import Unanswered
 from haop.project import guard_hold, intent
 from haop.system import pids
 from haop.system.waiting import wait_until
@@ -74,6 +76,18 @@ def failing(times: int, error: Exception, function: Callable[..., Any]) -> Calla
         return function(*arguments, **named)
 
     return called
+
+
+def test_answer_of_another_node_on_a_nodes_port_is_no_sign_of_life(shop: Cluster) -> None:
+    endpoint = shop.runtime.endpoint("db1")
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr(shop.runtime, "endpoint", lambda _name: endpoint)
+        with ProbeConnection(shop, "db2") as server, pytest.raises(Unanswered, match="its port leads to db1"):
+            server.probe(5)
+        with pytest.raises(Unanswered, match="its port leads to db1"):
+            try_connect(shop, "db2")
+        observed = observe_servers(shop.project.spec, shop.runtime, shop.accounts.admin)
+    assert [node.name for node in observed.reachable] == ["db1"]
 
 
 def test_guard_fails_over_despite_internal_errors(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
