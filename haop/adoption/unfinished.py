@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from haop.model.finding import Finding, Severity
 from haop.project import Project, locks
 from haop.project.unfinished import Unfinished, interrupted
 
@@ -20,7 +21,12 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         message = "the adoption was interrupted before the cluster got the data"
         hint = f"complete it: {found.command(project.root)}; or abandon it: haop adopt --undo"
     elif found and found.moved and not found.done and not locks.command(project):
-        finding = interrupted("interrupted: haop adopt", f"complete it: {found.command(project.root)}")
+        finding = Finding(
+            code="adoption-incomplete",
+            severity=Severity.INFO,  # `haop up` may have made the cluster whole since
+            message="haop adopt was interrupted after the cluster got the data",
+            hint=f"complete it: {found.command(project.root)}",
+        )
         yield Unfinished(finding, includes_up=True)
         return
     else:

@@ -71,7 +71,7 @@ def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> li
     """These findings, with hints that complete unfinished work instead of a part of it."""
     mended = leading_out(project)
     repairs = {finding.node: finding.hint for finding in found if finding.code == "interrupted"}
-    whole = next((work.finding.hint for work in find(project) if work.includes_up), None) if repairs else None
+    whole = next((work.finding.hint for work in find(project) if work.includes_up), None)
 
     def hint(finding: Finding) -> str | None:
         if whole and _ONLY_UP.fullmatch(finding.hint or "") and mended(finding.hint) == finding.hint:

@@ -102,6 +102,7 @@ def test_adoption_that_has_moved_the_data_is_completed_by_adopt_and_not_by_up(pr
     absent = Finding(code="unreachable", severity=Severity.ERROR, node="db2", message="", hint="haop up")
     found = unfinished.with_hints_that_lead_out(project, [absent, *unfinished.findings(project)])
     assert [each.hint for each in found] == [f"complete it: haop adopt db {project.root}"] * 2
+    assert found[1].severity is Severity.INFO, "a cluster that works keeps its exit code"
     unfinished.require_allowed(project, "up", changing=True)
     begin_adoption(project, moved=True, done=True)
     assert not list(unfinished.findings(project))
