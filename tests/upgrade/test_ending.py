@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -38,15 +39,15 @@ def append(path, text):
 
 @contextmanager
 def unmounted(cluster):
+    """The repository's path leads to an empty folder of another file system."""
     repository = cluster.project.spec.sidecars["backup"].repository
-    folder = Path(repository)
-    folder.rename(away := folder.with_name("away"))
-    folder.mkdir(mode=0o755)
+    if subprocess.run(("mount", "-t", "tmpfs", "-o", "size=1m,mode=755", "tmpfs", repository), check=False).returncode:
+        pytest.skip("this user may not mount")
     try:
         yield
+        assert not [*Path(repository).iterdir()]
     finally:
-        folder.rmdir()
-        away.rename(folder)
+        subprocess.run(("umount", "--lazy", repository), check=True)
 
 
 def test_subscription_of_older_data_is_disabled_and_named(shop):
