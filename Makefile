@@ -30,14 +30,14 @@ test: $(STAMP) ## Those tests, and one on real servers for each promise of the R
 MATRIX = $(if $(COVERAGE),HAOP_COVERAGE="$(CURDIR)") $(PYTEST) --resume matrix.jsonl $(PIECE)
 
 matrix: $(STAMP) ## Every test that has not passed yet; takes PIECE=tests/backup, ANEW=1 and COVERAGE=1
-	$(if $(ANEW),$(MATRIX) --anew --collect-only -qq && rm -rf .coverage)
+	$(if $(filter 1,$(ANEW)),$(MATRIX) --anew --collect-only -qq $(if $(PIECE),,&& rm -rf .coverage))
 	$(if $(COVERAGE),cp tests/tiers/a0_coverage.pth .venv/lib/python3*/site-packages/)
 	$(MATRIX) -m 'not alone and not soak' --numprocesses 3 --dist loadgroup; first=$$?; \
 	    [ $$first -le 1 ] && $(MATRIX) -m 'alone and not soak' && exit $$first
 	$(if $(COVERAGE),$(BIN)/coverage combine --quiet --append && $(BIN)/coverage report)
 
 soak: $(STAMP) ## The next HAOP_SOAK_HISTORIES=50 random histories, and the large trials; takes PIECE and ANEW=1
-	$(PYTEST) -m soak --timeout 4000 --resume soak-tests.jsonl $(if $(ANEW),--anew) $(PIECE)
+	$(PYTEST) -m soak --timeout 4000 --resume soak-tests.jsonl $(if $(filter 1,$(ANEW)),--anew) $(PIECE)
 
 lint: $(STAMP) ## ruff, mypy, import-linter, shellcheck, hadolint
 	$(BIN)/ruff format --check .

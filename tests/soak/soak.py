@@ -71,12 +71,15 @@ class Outcome:
 
 
 def wanted(*, hosts: bool) -> list[History]:
-    """The histories of `HAOP_SOAK_HISTORY`, or else those after the last result."""
+    """The histories of `HAOP_SOAK_HISTORY`, or else those that have failed, and those after the last result."""
     if _WANTED:
         return named(_WANTED, hosts=hosts)
-    first = 1 + max((line["seed"] for line in _lines(RESULTS) if (line["runtime"] == "hosts") == hosts), default=0)
+    results = [line for line in _lines(RESULTS) if (line["runtime"] == "hosts") == hosts]
+    verdicts = {line["seed"]: line["verdict"] for line in results}
+    failed = [seed for seed, verdict in verdicts.items() if verdict != "held"]
+    first = 1 + max(verdicts, default=0)
     count = int(os.environ.get("HAOP_SOAK_HISTORIES", BATCH))
-    return [drawn(seed, hosts=hosts) for seed in range(first, first + count)]
+    return [drawn(seed, hosts=hosts) for seed in (*failed, *range(first, first + count))]
 
 
 def check(history: History, place: Place, *, is_search: bool) -> None:

@@ -3,6 +3,7 @@
 import json
 import re
 from collections import Counter, defaultdict
+from contextlib import suppress
 
 import pytest
 
@@ -21,6 +22,9 @@ class Journal:
         self._commit = described.strip() or "an unknown commit"
         self._reports = defaultdict(list)
         self._collected = []
+        if not self._is_worker and self._path.exists() and not self._path.read_text().endswith("\n"):
+            with self._path.open("a") as file:
+                file.write("\n")
 
     def pytest_itemcollected(self, item):
         if bool(item.get_closest_marker("soak")) == (item.config.option.markexpr == "soak"):
@@ -74,6 +78,10 @@ def _case(nodeid):
 
 
 def last_results(path):
-    """The last entry of each case. One that names no commit says nothing about any code, and is left out."""
-    entries = map(json.loads, path.read_text().splitlines() if path.exists() else ())
-    return {entry["case"]: entry for entry in entries if "commit" in entry}
+    """The last entry of each case. One that names no commit, or that a crash has cut short, is left out."""
+    results = {}
+    for line in path.read_text().splitlines() if path.exists() else ():
+        with suppress(ValueError):
+            if "commit" in (entry := json.loads(line)):
+                results[entry["case"]] = entry
+    return results

@@ -49,6 +49,8 @@ def test_a_pass_outlives_a_commit_until_its_piece_begins_anew(tmp_path):
     assert resume(tmp_path, "-p", "xdist.plugin", "--numprocesses=1", "--dist=loadgroup") == (1, [])
 
     (tmp_path / "fixed").touch()
+    with (tmp_path / "results").open("a") as journal:
+        journal.write('{"case": "cut short')
     second = commit(tmp_path)
     assert resume(tmp_path) == (0, [f"1 passed on {first}", f"1 passed on {second}"])
 
