@@ -123,7 +123,8 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
     with released(commit) as old, project_of(old, runtime) as project:
         start(old, project)
         write(old, project, 1, 10)
-        report = old.json(project, "drill", "failover", "--yes")  # the rest is on a second timeline
+        fault = "stop" if runtime == "hosts" else "kill"  # Patroni salvages no WAL, so a kill may lose commits
+        report = old.json(project, "drill", "failover", "--fault", fault, "--yes")  # the rest is on a second timeline
         write(old, project, 11, 20)
         if commit != FIRST:
             old.run(project, "restore-point", "twenty")
