@@ -20,7 +20,7 @@ SET_UP = [
     "after haop.follow.files.write",
     "after create containers",
     "after let .* admit",
-    "during haop.engines.streaming.follower.start",
+    "before haop.engines.streaming.follower.wait_until",  # the clone has begun
     "before wait for db1 to stream",
 ]
 HAND_OVER = [
