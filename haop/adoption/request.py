@@ -30,6 +30,8 @@ def run(root: Path, plan: Adoption | Record, passwords: Sequence[str], operator:
     edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
     verb = "copy" if plan.dump else "use"
     question = f"Stop {container_name(plan)}{edit} and {verb} its data for db1 of the cluster in {root}?"
+    if not isinstance(plan, Adoption) and plan.moved:
+        question = f"The cluster in {root} has the data of {container_name(plan)}. Complete the adoption?"
     if not isinstance(plan, Adoption) and plan.done and plan.override:
         question = f"haop's lines are missing in {plan.override.file}. Write them again?"
         if plan.dump:
