@@ -331,7 +331,7 @@ def test_every_finding_is_explained_and_nothing_else() -> None:
     # The codes of `haop adopt`, about a database that haop does not manage yet, have a table row each.
     remarks = set(re.findall(r"^\| `([a-z0-9-]+)` \|", (DOCS / "adopt-codes.md").read_text(), re.MULTILINE))
     found = {path.relative_to(ROOT): codes(path) for path in (ROOT / "haop").rglob("*.py")}
-    of_adopt = {path for path in found if "adopt" in str(path) and path.name != "findings.py"}
+    of_adopt = {path for path in found if "adopt" in str(path) and path.stem not in {"findings", "unfinished"}}
     adopting = {code for path in of_adopt for code in found[path]}
     others = {code for path in found.keys() - of_adopt for code in found[path]}
     assert (sorted(others - explained), sorted(adopting - remarks)) == ([], []), "not explained"

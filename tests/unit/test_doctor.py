@@ -527,6 +527,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "project/unfinished.py",
         "upgrade/unfinished.py",
         "adoption/findings.py",
+        "adoption/unfinished.py",
         "follow/findings.py",
         "follow/unfinished.py",
         "model/finding.py",
