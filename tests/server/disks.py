@@ -1,5 +1,6 @@
 """What is on the server's disk: Debian, from `.ci/server`; the images, which are cached; the checkout's haop."""
 
+import fcntl
 import hashlib
 import io
 import os
@@ -33,7 +34,14 @@ def debian() -> Path:
 
 def with_images() -> Path:
     """The disk with the images that the server would have to download, or to build from downloads."""
-    empty, guard = debian(), config.image()
+    empty = debian()
+    with (_FOLDER / "images.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # parallel tests make it once
+        return _add_images(empty)
+
+
+def _add_images(empty: Path) -> Path:
+    guard = config.image()
     if not run(("docker", "images", "--quiet", guard["image"])).stdout:
         build(guard["image"], config.image_folder(), guard["arguments"], print)
     images = (*_IMAGES, guard["image"])

@@ -93,9 +93,10 @@ class Server:
         """Cut the power: all processes end at once, and both disks lose what was not flushed."""
         if self.is_on:
             try:
-                kernel.freeze(self._cgroup)
-                kernel.discard_unflushed(self.path(self._backup_mount), self.folder / BACKUP_DISK)
-                kernel.discard_unflushed(self.path("/"), self.folder / ROOT_DISK)
+                if self._init_pid:  # else its boot was interrupted, and an error here would hide a Ctrl-C
+                    kernel.freeze(self._cgroup)
+                    kernel.discard_unflushed(self.path(self._backup_mount), self.folder / BACKUP_DISK)
+                    kernel.discard_unflushed(self.path("/"), self.folder / ROOT_DISK)
             finally:
                 self._end()
 

@@ -9,7 +9,7 @@ from haop.system.waiting import wait_until
 from tests.server.host import BACKUPS
 from tests.server.owner import CLUSTER, CONFIG, eventually
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(1800)]
+pytestmark = pytest.mark.timeout(1800)
 
 OTHER = {"db1": "db2", "db2": "db1"}
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.server.owner import ADOPT, CLUSTER, CONFIG, eventually
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(1800)]
+pytestmark = pytest.mark.timeout(1800)
 
 
 def test_adoption(newcomer):
