@@ -230,7 +230,7 @@ def _abandon(folder: Path, state: Record) -> None:
         if state.override:
             docker.remove_volume(placeholder.name(state.override))
         if state.dump:
-            docker.remove_volume(cluster.project.spec.adopted["db1"])
+            docker.remove_volume(cluster.project.spec.application.volumes["db1"])
     for name in (STACK, STATE):
         shutil.rmtree(folder / name, ignore_errors=True)
     for name in (CONFIG, ENV, f"{ENV}.example"):
@@ -260,7 +260,7 @@ def _restore(
     known = plan.known_passwords(old, server, passwords)
     if reasons := problems.of_server(old, server, len(spec.nodes), known):
         raise HaopError("; ".join(reason.message for reason in reasons), hint=reasons[0].hint)
-    docker.create_volume(spec.adopted["db1"])
+    docker.create_volume(spec.application.volumes["db1"])
     _rehearse(cluster, state, progress)
     if state.override:  # only to see that Compose accepts it; until the cluster has the data, the old service must work
         with defer_signals():

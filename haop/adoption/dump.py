@@ -132,7 +132,7 @@ class Transfer:
                 (found,) = values(copy.until("serving"), "checksum")
             with progress.step(f"restore its dump into PostgreSQL {self.spec.postgres}, compare the rows") as say:
                 network = f"container:{self.spec.name}-adopt-serve"
-                self._on_new("restore", say, network, environment, {self.spec.adopted["db1"]: _VOLUME})
+                self._on_new("restore", say, network, environment, {self.spec.application.volumes["db1"]: _VOLUME})
         return found
 
     def _on_new(

@@ -18,7 +18,7 @@ from haop.system.progress import Progress
 
 class AdoptionFeature(Feature):
     def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
-        if not cluster.project.spec.adopted_service:
+        if not cluster.project.spec.application.service:
             return False
         from haop.adoption import hand_over, passwords, renamed
         from haop.adoption.record import Record
@@ -31,7 +31,7 @@ class AdoptionFeature(Feature):
 
     def before_replacement(self, cluster: Cluster) -> None:
         """Only the present data can show which of the application's variables is its password."""
-        if cluster.project.spec.guests:
+        if cluster.project.spec.application.shares_machine:
             from haop.adoption import passwords
 
             with suppress(HaopError):  # there may be no primary
@@ -41,7 +41,7 @@ class AdoptionFeature(Feature):
         adopted_volume.require_own_files(cluster)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        if not cluster.project.spec.guests:
+        if not cluster.project.spec.application.shares_machine:
             return
         from haop.adoption import passwords, service
 
@@ -55,7 +55,7 @@ class AdoptionFeature(Feature):
         hand_over.join(cluster, start)
 
     def after_deletion(self, cluster: Cluster) -> None:
-        if cluster.project.spec.guest:
+        if cluster.project.spec.application.hosts_endpoint:
             from haop.adoption import hand_over
 
             hand_over.record(cluster.project).write(None)
@@ -67,16 +67,19 @@ class AdoptionFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         spec = cluster.project.spec
-        if not (spec.guests or spec.adopted):
+        if not (spec.application.shares_machine or spec.application.volumes):
             return ()
         from haop.adoption import findings
 
-        return chain(findings.of_endpoint_keys(cluster), findings.findings(cluster, status) if spec.guests else ())
+        return chain(
+            findings.of_endpoint_keys(cluster),
+            findings.findings(cluster, status) if spec.application.shares_machine else (),
+        )
 
     def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
         """The application may have a new password of its own; a service without haop's lines has a finding."""
         codes = {finding.code for finding in findings}
-        if "no-primary" in codes and cluster.project.spec.adopted:
+        if "no-primary" in codes and cluster.project.spec.application.volumes:
             from haop.adoption.findings import without_volume
 
             if elsewhere := without_volume(cluster, status):
@@ -91,13 +94,13 @@ class AdoptionFeature(Feature):
                 *(replace(each, hint=None) if "haop up" in (each.hint or "") else each for each in others),
             ]
         if (
-            cluster.project.spec.guest and cluster.project.spec.adopted_service
+            cluster.project.spec.application.hosts_endpoint and cluster.project.spec.application.service
         ):  # over hosts haop neither sets that password nor looks for it
             hint = (
                 "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up"
             )
             return [replace(each, hint=hint) if each.code == "application-refused" else each for each in findings]
-        if cluster.project.spec.guests and "application-refused" in codes:
+        if cluster.project.spec.application.shares_machine and "application-refused" in codes:
             from haop.adoption import passwords
 
             passwords.follow(cluster, may_set=False)

@@ -67,7 +67,7 @@ def without_volume(cluster: Cluster, status: ClusterStatus) -> Finding | None:
     spec = cluster.project.spec
     if spec.hosts or any(node.service.state is not State.ABSENT for node in status.nodes):
         return None
-    for node, volume in spec.adopted.items():
+    for node, volume in spec.application.volumes.items():
         if not volumes.exists(cluster.runtime.containers(node).client, volume):
             message = f"no node answers: the adopted volume {volume} is not on this machine"
             hint = volumes.hint_without_volume(node)
@@ -127,7 +127,7 @@ def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             code="stopped-with-stack",
             message="the nodes were stopped with your stack; to start: docker compose up --detach",
         )
-    for name in cluster.project.spec.adopted:
+    for name in cluster.project.spec.application.volumes:
         if status.node(name).service.state is State.STOPPED and (
             why := application_stack.why_incomplete(cluster, name)
         ):

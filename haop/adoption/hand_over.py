@@ -31,7 +31,7 @@ def record(project: Project) -> RecordFile[Override]:
 def lines_of(project: Project) -> Override | None:
     """The lines with which the application on this machine uses that cluster."""
     if project.spec.hosts:
-        return record(project).read() if project.spec.adopted_service else None
+        return record(project).read() if project.spec.application.service else None
     return state.override if (state := Record.read(project.root)) else None
 
 
@@ -41,7 +41,9 @@ def require_lines(project: Project) -> None:
     Raises:
         Refused: haop could not let the service lead to another cluster.
     """
-    if (service := project.spec.adopted_service) and not ((lines := lines_of(project)) and override.is_written(lines)):
+    if (service := project.spec.application.service) and not (
+        (lines := lines_of(project)) and override.is_written(lines)
+    ):
         command = "haop join" if project.spec.hosts else f"haop adopt {service}"
         hint = f"in the folder of the Compose file: {command}"
         raise Refused(f"haop does not find its lines for the service {service}", hint=hint)
@@ -53,7 +55,7 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
     Raises:
         HaopError: with the cause; nothing has changed for clients.
     """
-    if not ((lines := lines_of(old.project)) and new.project.spec.guest):
+    if not ((lines := lines_of(old.project)) and new.project.spec.application.hosts_endpoint):
         return
     record(new.project).write(planned := replace(lines, text=_text_for(new.project, lines)))
     start = partial(application.run_beside, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
@@ -65,7 +67,7 @@ def lead_to(cluster: Cluster, progress: Progress) -> None:
     if (lines := lines_of(cluster.project)) and override.is_written(lines):
         with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
             override.put(lines, _text_for(cluster.project, lines))
-            with claims.claim(cluster.project, cluster.project.spec.guests):
+            with claims.claim(cluster.project, cluster.project.spec.application.sidecars):
                 application.start(lines.project, lines.service)
 
 
@@ -97,7 +99,7 @@ def join(cluster: Cluster, folder: Path) -> None:
     Raises:
         Refused: Compose cannot read the files.
     """
-    if not ((service := cluster.project.spec.adopted_service) and (file := override.file_in(folder))):
+    if not ((service := cluster.project.spec.application.service) and (file := override.file_in(folder))):
         return
     files = [] if override.default_file(folder) else [str(file)]  # none: those that Compose chooses
     project = ComposeProject(name="", folder=str(folder), files=files)
@@ -113,7 +115,7 @@ def join(cluster: Cluster, folder: Path) -> None:
 
 def _text_for(project: Project, lines: Override) -> str:
     spec = project.spec
-    return override.converted(lines, project.root, spec.guest_volume if spec.hosts else None)
+    return override.converted(lines, project.root, spec.application.endpoint_volume if spec.hosts else None)
 
 
 def _has_other_cluster(project: Project, lines: Override) -> bool:

@@ -165,7 +165,7 @@ def _resumed(folder: Path, found: Record, options: AdoptOptions) -> tuple[Path, 
         if options.postgres not in {None, spec.postgres} or options.image not in {None, node_image(spec)}:
             hint = "run it without --postgres and --image; or begin again after: haop adopt --undo"
             raise Refused(f"the cluster in {folder} has the image {node_image(spec)} already", hint=hint)
-    if options.stop_with_stack is not None and options.stop_with_stack != load(folder).spec.stops_with_stack:
+    if options.stop_with_stack is not None and options.stop_with_stack != load(folder).spec.application.stops_nodes:
         hint = f"set stop_with_stack under [endpoint] in {folder / CONFIG}, then: haop up"
         raise Refused(f"{found.container} is adopted already", hint=hint)
     return folder, found

@@ -22,7 +22,7 @@ def find(cluster: Cluster, progress: Progress) -> str:
     Raises:
         Refused: there is none.
     """
-    if not cluster.project.spec.adopted:
+    if not cluster.project.spec.application.volumes:
         raise Refused(f"the cluster in {cluster.project.root} was not made by haop adopt")
     if not (node := adopted_volume.put_back(cluster)) and not cluster.runtime.containers("db1").inspect("db1"):
         render.refresh(cluster)  # after `haop down`

@@ -88,7 +88,7 @@ def _follow_own_folder(root: Path, state: Record) -> None:
 def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
     """Docker could neither start such a container again nor read its files. The guard's is replaced by `haop up`."""
     spec = cluster.project.spec
-    for name in (*spec.sidecars.keys() - spec.guests, *(node.name for node in spec.nodes)):
+    for name in (*spec.own_sidecars, *(node.name for node in spec.nodes)):
         containers = cluster.runtime.containers(name)
         found = containers.inspect(name)
         if found and any(mount["Type"] == "bind" and _is_in(mount["Source"], folder) for mount in found["Mounts"]):

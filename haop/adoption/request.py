@@ -69,7 +69,7 @@ def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
 
 def _use_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
     node = put_back.find(cluster, operator)
-    volume = cluster.project.spec.adopted[node]
+    volume = cluster.project.spec.application.volumes[node]
     operator.remark(f"plan: restore the cluster from the files in {volume}, and clone the other nodes from them")
     operator.remark(
         "what was written after they were copied is no longer in the database; another node keeps it in a folder"
@@ -87,7 +87,8 @@ def _use_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
 def _discard_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
     node = put_back.find(cluster, operator)
     operator.remark(
-        f"plan: delete the data in {cluster.project.spec.adopted[node]}, and go on with those of the other nodes"
+        f"plan: delete the data in {cluster.project.spec.application.volumes[node]}, "
+        "and go on with those of the other nodes"
     )
     if dry_run:
         return

@@ -355,13 +355,13 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
             f"pgbench and the like need the password of {', '.join(others)}",
             hint="psql, pg_dump and pg_restore do not",
         )
-    if spec.stops_with_stack:
+    if spec.application.stops_nodes:
         yield Remark(
             code="stops-with-stack",
             message=f"the nodes stop and start with {old.service}: after docker compose stop or down, "
             "its volume can be copied",
         )
-    if not spec.stops_with_stack:
+    if not spec.application.stops_nodes:
         yield Remark(
             code="hot-copy",
             message="docker compose stop and down leave the nodes running: a copy of the volume is hot, "

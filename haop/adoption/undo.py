@@ -37,7 +37,7 @@ def plan(cluster: Cluster) -> Record:
     """
     root, spec = cluster.project.root, cluster.project.spec
     if not (state := Record.read(root)):
-        back = "first return to one machine: haop move --back" if spec.hosts and spec.adopted_service else None
+        back = "first return to one machine: haop move --back" if spec.hosts and spec.application.service else None
         raise Refused(f"the cluster in {root} was not made by haop adopt", hint=back)
     if follower := relation.follower_of(cluster.project.records):
         raise Refused(f"{follower} follows this cluster", hint="first end that: haop follow --stop")
@@ -53,7 +53,7 @@ def plan(cluster: Cluster) -> Record:
             if not docker.has_volume(state.taken.volume):
                 hint = "create a container on a new volume, and restore a pg_dumpall into it"
                 raise Refused(f"the old volume {state.taken.volume} no longer exists", hint=hint)
-    if not state.dump and spec.adopted.get("db1") != state.taken.volume:
+    if not state.dump and spec.application.volumes.get("db1") != state.taken.volume:
         hint = f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up'
         raise Refused(f"db1 no longer has the adopted volume {state.taken.volume}", hint=hint)
     if state.released and (running := [*cluster.engine.observe().reachable]):
@@ -157,7 +157,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
             if cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, report=lambda _: None)
             if state.dump and not state.moved:
-                docker.remove_volume(spec.adopted["db1"])
+                docker.remove_volume(spec.application.volumes["db1"])
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
     shutil.rmtree(cluster.project.stack, ignore_errors=True)
     (root / "haop.toml").rename(root / "haop.toml.undone")

@@ -10,7 +10,7 @@ _OWN = frozenset({"adopt", "adopt --undo", "doctor", "report"})
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
-    if not project.spec.adopted:
+    if not project.spec.application.volumes:
         return
     from haop.adoption.record import Record  # noqa: PLC0415 - every command imports this module
 

@@ -77,7 +77,7 @@ class BackupFeature(Feature):
     def after_deletion(self, cluster: Cluster) -> None:
         from haop.backup.recovery import forget_staged_copy  # noqa: PLC0415 - see above
 
-        if not cluster.project.spec.adopted:  # that volume stays
+        if not cluster.project.spec.application.volumes:  # that volume stays
             forget_staged_copy(cluster)
 
     def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:

@@ -243,14 +243,14 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     require_hosts(cluster)
     cluster.runtime.check_image()
     # Only a container can tell whether an adopted volume is empty.
-    _require_empty(cluster, [node.name for node in spec.nodes if node.name not in spec.adopted])
+    _require_empty(cluster, [node.name for node in spec.nodes if not node.volume])
     folder.check(cluster, restoring=True)
-    if spec.adopted:
+    if spec.application.volumes:
         adopted_volume.create_missing(cluster)
     cluster.runtime.check(cluster.settings())
     render.write(cluster.project, cluster.stack())
     cluster.runtime.create(cluster.services(), progress.step)
-    _require_empty(cluster, [*spec.adopted])
+    _require_empty(cluster, [*spec.application.volumes])
     with _services_stopped_on_error(cluster):
         service = _best(services, request.target)
     node = restore_node(service, spec.nodes[0].name)

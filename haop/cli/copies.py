@@ -84,7 +84,7 @@ def _shortens_retention(project: Project, own: Path) -> bool:
 
 def _origins(cluster: Cluster) -> Iterator[Path]:
     yield from cluster.runtime.origins()
-    if cluster.project.spec.adopted_service:
+    if cluster.project.spec.application.service:
         from haop.adoption.record import Record
 
         if (adoption := Record.read(cluster.project.root)) and adoption.override:

@@ -107,8 +107,7 @@ class Cluster:
             tls=self.project.tls,
             certify=partial(_certificate, self.project.tls),
         )
-        sidecar = spec.guest if spec.guest and name == spec.guest.name else spec.sidecars[name]
-        return replace(sidecar.service(surroundings), name=name)
+        return replace(spec.all_sidecars[name].service(surroundings), name=name)
 
     def connected(self, node: str) -> AbstractContextManager[BoundedConnection]:
         """A superuser session on a node. The caller must not change session settings: see `Sessions`."""
@@ -124,7 +123,7 @@ class Cluster:
         common = dict(self._common())
         if not self.deployment.has_guard:
             del common["node.sh"]  # the engine starts its servers
-        if guest := self.project.spec.guest:
+        if guest := self.project.spec.application.hosts_endpoint:
             from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
             common |= rendering.guest(self.project.spec, self.sidecar(guest.name))

@@ -29,21 +29,21 @@ def create_missing(cluster: Cluster, *others: str) -> None:
 
     spec = cluster.project.spec
     docker = cluster.runtime.containers(spec.nodes[0].name)
-    for source in (*spec.adopted.values(), *others):
+    for source in (*spec.application.volumes.values(), *others):
         if not volumes.exists(docker.client, source):
             helpers.ensure_folder(docker, node_image(spec), source)
 
 
 def count_stop(cluster: Cluster) -> None:
     """Call before the whole cluster stops."""
-    for node in cluster.project.spec.adopted:
+    for node in cluster.project.spec.application.volumes:
         with suppress(HaopError):  # it does not run, or has the scripts of an earlier release
             cluster.runtime.containers(node).execute(node, "sh", "/etc/haop/adopted.sh", "stop")
 
 
 def put_back(cluster: Cluster) -> str | None:
     """The node whose volume has other files than it has left there; None if there is none."""
-    for node in cluster.project.spec.adopted:
+    for node in cluster.project.spec.application.volumes:
         found = cluster.runtime.state(node)
         is_stopped = found.state in {State.STOPPED, State.ABSENT} and cluster.runtime.containers(node).inspect(node)
         if found.put_back or (is_stopped and run(cluster, node, "examine")):

@@ -69,7 +69,8 @@ def through_endpoint(
     Raises:
         Refused: the cluster has no endpoint that is reachable from there.
     """
-    is_guest = network and bool(cluster.project.spec.guest)  # over hosts only the application's own network has it
+    # Over hosts only the application's own network has it.
+    is_guest = network and bool(cluster.project.spec.application.hosts_endpoint)
     direct = target(cluster, read=read, network=network and not is_guest, show_password=show_password, of=of)
     return replace(
         direct,
@@ -124,7 +125,9 @@ def for_remote_client(cluster: Cluster, to: Target, path: str) -> tuple[Target, 
 def offered(cluster: Cluster) -> Iterator[Target]:
     """The targets that `haop up` prints: the endpoint, if there is one; then the pooler, or else all nodes."""
     spec = cluster.project.spec
-    if spec.endpoint and (config.is_published(spec) or spec.deployment.has_service_network or spec.guest):
+    if spec.endpoint and (
+        config.is_published(spec) or spec.deployment.has_service_network or spec.application.hosts_endpoint
+    ):
         yield through_endpoint(cluster, read=False, network=not config.is_published(spec), show_password=False)
     try:
         yield through_pooler(cluster, read=False, network=False, show_password=False)

@@ -123,7 +123,7 @@ def _node_names(project: Project) -> list[str]:
 
 
 def _container_names(project: Project) -> list[str]:
-    own = (name for name in project.spec.sidecars if name not in project.spec.guests)
+    own = project.spec.own_sidecars
     return [*_node_names(project), *own] if project.spec.deployment.in_containers else []
 
 

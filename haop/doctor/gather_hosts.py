@@ -131,7 +131,7 @@ def _script(spec: ClusterSpec, host: HostSpec, members: Collection[str], ssh: in
     servers = {node.port for node in spec.nodes if node.host == host.name}
     endpoint = hosts_spec.endpoint if hosts_spec.endpoint and hosts_spec.endpoint.listen == EVERY_ADDRESS else None
     public = set(endpoint.ports if endpoint and not endpoint.service else ())
-    for_containers = own if spec.guest else servers  # the endpoint in it asks etcd and Patroni
+    for_containers = own if spec.application.hosts_endpoint else servers  # the endpoint in it asks etcd and Patroni
     lines = [
         'iifname "lo" accept',
         f'tcp dport {ssh} accept comment "ssh"',

@@ -75,7 +75,7 @@ def _inside(project: Project) -> Iterator[str]:
         yield f"the guard's records and configuration ({STATE}), because {project.placement.no_home}"
     elif spec.guard.enabled and spec.deployment.has_guard and not spec.guard_is_service:
         yield f"what the guard needs to start again, as at boot, because it is no service ({CONFIG})"
-    places = [(f"the data of {name}", volume) for name, volume in spec.adopted.items()]
+    places = [(f"the data of {name}", volume) for name, volume in spec.application.volumes.items()]
     places += [("the backups", str(each.wal.parent)) for each in spec.sidecars.values() if each.wal and not spec.hosts]
     for what, path in places:
         if path.startswith("/") and Path(path).resolve().is_relative_to(project.root):

@@ -96,16 +96,18 @@ class EndpointFeature(Feature):
                     yield Route(
                         address=Endpoint(LOOPBACK, endpoint.port), failure=replace(failure, node=each), inside=each
                     )
-            for containers in running.guests(cluster).running().values() if spec.guest else ():
+            for containers in running.guests(cluster).running().values() if spec.application.hosts_endpoint else ():
                 yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name, engine=containers)
-        elif spec.deployment.in_containers and (spec.guests or not endpoint.port or endpoint.listen != LOOPBACK):
+        elif spec.deployment.in_containers and (
+            spec.application.shares_machine or not endpoint.port or endpoint.listen != LOOPBACK
+        ):
             yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name)
         else:
             yield Route(address=Endpoint(LOOPBACK, endpoint.port), failure=failure)
 
     def stop(self, cluster: Cluster) -> bool:
         """An adopted service must not wait for the guard: the command stops the nodes."""
-        if cluster.project.spec.guests:
+        if cluster.project.spec.application.shares_machine:
             running.tell(cluster, "stopped", "the cluster is being stopped")
         return False
 

@@ -42,7 +42,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 def _stopped(cluster: Cluster, places: Sequence[str]) -> Finding:
     """A spare copy of the application may be stopped, but not every one."""
-    service, where = cluster.project.spec.adopted_service, " and ".join(places)
+    service, where = cluster.project.spec.application.service, " and ".join(places)
     start = f"in the folder of your Compose file: docker compose up --detach {service}" if service else "haop up"
     return Finding(
         code="addon-down",
@@ -54,7 +54,7 @@ def _stopped(cluster: Cluster, places: Sequence[str]) -> Finding:
 
 
 def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterator[Finding]:
-    name, service = endpoint.name, cluster.project.spec.adopted_service
+    name, service = endpoint.name, cluster.project.spec.application.service
     where = f" on {endpoint.place}" if endpoint.place else ""
     if why:
         log = f"docker compose logs {service}" if service else f"docker logs {network.container(cluster.project.spec)}"

@@ -93,7 +93,7 @@ def reclaim(cluster: Cluster) -> None:
         Refused: the network's clients would reach two clusters.
     """
     spec = cluster.project.spec
-    if not spec.deployment.has_service_network or spec.guests:
+    if not spec.deployment.has_service_network or spec.application.shares_machine:
         return
     from haop.docker import helpers
 
@@ -199,5 +199,5 @@ def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
         "name": name,
         "services": services,
         "networks": {"default": {"name": endpoint.network, "external": True}},
-        "volumes": {FILES_VOLUME: {"name": project.spec.guest_volume, "external": True}},
+        "volumes": {FILES_VOLUME: {"name": project.spec.application.endpoint_volume, "external": True}},
     }

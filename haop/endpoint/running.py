@@ -47,7 +47,7 @@ def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
 
 
 def _guests(cluster: Cluster) -> list[Running]:
-    if not cluster.project.spec.guest:
+    if not cluster.project.spec.application.hosts_endpoint:
         return []
     service = cluster.sidecar(PrimaryEndpoint.name)
     return [Running(service.name, run, place) for place, run in guests(cluster).scripts(service).items()]
@@ -55,13 +55,13 @@ def _guests(cluster: Cluster) -> list[Running]:
 
 def stopped_guests(cluster: Cluster) -> list[str]:
     """Over hosts: the machines on which the application's service exists, and does not run."""
-    states = guests(cluster).states() if cluster.project.spec.guest else {}
+    states = guests(cluster).states() if cluster.project.spec.application.hosts_endpoint else {}
     return [place for place, is_running in states.items() if not is_running]
 
 
 def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
     """Over hosts: write the files of the application's service; see `Guests.provide`."""
-    if guest := cluster.project.spec.guest:
+    if guest := cluster.project.spec.application.hosts_endpoint:
         guests(cluster).provide(cluster.sidecar(guest.name), only_here=only_here)
 
 

@@ -50,7 +50,7 @@ def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
             "rewind": (secrets.rewind_user, secrets.rewind_password),
             "monitor": (secrets.monitor_user, secrets.monitor_password),
         },
-        adopted=bool(spec.adopted or spec.adopted_service),
+        adopted=spec.application.is_adopted,
     )
     if spec.copies_slots or spec.advances_archive_slot:
         roles.allow_slot_functions(connection, secrets.replication_user)
@@ -64,7 +64,7 @@ def set_passwords(nodes: Nodes, connection: BoundedConnection) -> None:
     changed = roles.ensure_passwords(
         connection,
         {
-            **({} if nodes.spec.adopted_service else {nodes.spec.owner: secrets.database_password}),
+            **({} if nodes.spec.application.service else {nodes.spec.owner: secrets.database_password}),
             secrets.replication_user: secrets.replication_password,
             secrets.rewind_user: secrets.rewind_password,
             secrets.monitor_user: secrets.monitor_password,

@@ -81,7 +81,7 @@ class FollowFeature(Feature):
             yield from findings.findings(own, relation.contact(project.records), time.time(), status.nodes[0].name)
         if own.stage is Stage.FOLLOWER and (changes := configuration.changes(project)):
             yield findings.outdated(own, changes)
-        if project.spec.follows and project.spec.guests:
+        if project.spec.follows and project.spec.application.shares_machine:
             from haop.adoption.findings import findings as of_adoption
 
             yield from (each for each in of_adoption(cluster, status) if each.code != "clients-outdated")
@@ -90,10 +90,10 @@ class FollowFeature(Feature):
         """What does not run on a machine that takes no writes is no problem."""
         spec = cluster.project.spec
         if relation.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
-            idle = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.guests}
+            idle = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.application.sidecars}
             others = (each for each in findings if each.code != "no-primary")
             return [each for each in others if each.node not in idle or each.code == "fence-broken"]
-        return [each for each in findings if not (spec.follows and each.node in spec.guests)]
+        return [each for each in findings if not (spec.follows and each.node in spec.application.sidecars)]
 
     @contextmanager
     def around_planned_stop(

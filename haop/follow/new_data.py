@@ -7,7 +7,6 @@ from pathlib import PurePosixPath
 from haop.cluster import Cluster
 from haop.follow import divergence, files, follower, jobs
 from haop.follow.offer import Offer
-from haop.model.config.sections import layout
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.settings import FOLLOWER
 from haop.project import CONFIG, config_file, load, with_document
@@ -40,7 +39,7 @@ def replace_data(cluster: Cluster, offer: Offer, text: str, progress: Progress) 
         cloning = jobs.started(new, name, "copy.sh", "clone", {"HAOP_SLOT": FOLLOWER}, server=LINK_ADDRESS)
         with meanwhile(show, repeat(1.0), name="progress of the clone"), cloning as job:
             job.until()
-    paths = layout(old.postgres, adopted=bool(old.adopted))
+    paths = old.layout
     with progress.step(f"replace the data of {name}"):
         cluster.runtime.stop(name)
         environment = {"HAOP_OLD_DATA": str(PurePosixPath(paths.data).relative_to(paths.mount))}

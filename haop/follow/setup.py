@@ -186,7 +186,7 @@ def _has_only_standbys(cluster: Cluster) -> bool:
 
 
 def _require_empty_volume(docker: Containers, spec: ClusterSpec) -> None:
-    for volume in spec.adopted.values():
+    for volume in spec.application.volumes.values():
         is_folder = volume.startswith("/")
         if files.has_files(Path(volume)) if is_folder else volumes.exists(docker.client, volume):
             hint = (
@@ -202,7 +202,8 @@ def _require_disk(docker: Containers, chosen: Plan) -> int | None:
     with engine.translate_errors("ask Docker for its folder"):
         path = Path(docker.client.info()["DockerRootDir"])
     path = next(
-        (Path(each) for each in files.specification(chosen.text).adopted.values() if each.startswith("/")), path
+        (Path(each) for each in files.specification(chosen.text).application.volumes.values() if each.startswith("/")),
+        path,
     )
     try:
         free = shutil.disk_usage(next(each for each in (path, *path.parents) if each.exists())).free

@@ -34,7 +34,7 @@ _ACTION_SECONDS, _LAST_BYTES_SECONDS = 120.0, 10.0
 
 def is_followed(project: Project) -> bool:
     spec = project.spec
-    return bool(spec.guests and (spec.stops_with_stack or spec.compose.networks))
+    return spec.application.shares_machine and bool(spec.application.stops_nodes or spec.compose.networks)
 
 
 def stopped_at(project: Project) -> datetime | None:
@@ -64,7 +64,7 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
     for request, at in guest_requests(cluster.project.spec.name, until):
         if request is Request.START:
             _start(cluster)
-        elif cluster.project.spec.stops_with_stack and not until.wait(_ENGINE_SECONDS):
+        elif cluster.project.spec.application.stops_nodes and not until.wait(_ENGINE_SECONDS):
             _tell(cluster, "stopping")
             try:
                 with meanwhile(lambda: _tell(cluster, "stopping"), repeat(_BEAT_SECONDS), name="stop of the nodes"):
@@ -117,11 +117,11 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
                 complete |= {name} if _has_all_wal(cluster, name, primary) else set()
             if name in nodes:
                 cluster.engine.stop(name)
-            elif name not in spec.guests:
+            elif name not in spec.application.sidecars:
                 cluster.runtime.stop(name)
         state_file.replace(_record(project), " ".join([at.isoformat(), *complete]))
         outcome.detail = "the nodes have stopped; the volume is at rest, and has every commit"
-        for name in spec.adopted.keys() - complete:
+        for name in spec.application.volumes.keys() - complete:
             why = f"{name} was not following the primary{f' {primary}' if primary else ''} when the stack was stopped"
             outcome.detail = f"the nodes have stopped, but the volume is INCOMPLETE: {why}"
             advice = "A copy of this volume may lack commits. For a complete one: haop up, then stop the stack again."

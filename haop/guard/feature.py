@@ -132,7 +132,7 @@ class GuardFeature(Feature):
             process.forget_status(cluster.project)
 
     def after_deletion(self, cluster: Cluster) -> None:
-        if not cluster.project.spec.adopted:  # that volume stays
+        if not cluster.project.spec.application.volumes:  # that volume stays
             self.forget_timelines(cluster)
 
     def stop(self, cluster: Cluster) -> bool:

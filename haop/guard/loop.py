@@ -116,7 +116,7 @@ class Guard:
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
-        if spec.guests:
+        if spec.application.shares_machine:
             run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
         for feature in features(of_follower=True) if spec.has_link else ():
             if type(feature).supervise is not Feature.supervise:

@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
 
 from haop.errors import Refused
-from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.server import AbsolutePath
@@ -39,7 +38,7 @@ def _managed_folders(spec: ClusterSpec, entry: AbsolutePath) -> tuple[str, ...]:
 def _own_folder(spec: ClusterSpec, data_directory: str) -> PurePosixPath:
     """The path that belongs to this node only: its volume, or its folder."""
     if spec.deployment.in_containers:
-        return PurePosixPath(layout(spec.postgres, adopted=bool(spec.adopted)).mount)
+        return PurePosixPath(spec.layout.mount)
     return PurePosixPath(data_directory).parent
 
 

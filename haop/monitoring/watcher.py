@@ -25,7 +25,8 @@ def settings(spec: ClusterSpec, host: HostSpec, _secrets: Secrets) -> dict[str, 
     commands |= dict.fromkeys(to_primary(spec), of_endpoint)
     commands |= {name: {"health": ["sh", "/etc/haop/backup.sh", "health"]} for name in archives(spec.sidecars)}
     own = {name: each for name, each in commands.items() if spec.host_of(name) == host.name}
-    own |= {spec.guest.name: of_endpoint} if spec.guest else {}
+    if hosts_endpoint := spec.application.hosts_endpoint:
+        own[hosts_endpoint.name] = of_endpoint
     return {"report": {"host": host.name, "key": reports_prefix(spec) + host.name, "commands": own}}
 
 

@@ -88,9 +88,9 @@ def _move(
     _tell_differences(old, new, reasons, operator)
     for slot in hand_over.uncopied_slots(old):
         operator.caution(f"the replication slot {slot} is not copied: create it again afterwards")
-    if (hosts := new.project.spec.hosts) and hosts.allow == () and not new.project.spec.adopted_service:
+    if (hosts := new.project.spec.hosts) and hosts.allow == () and not new.project.spec.application.service:
         operator.caution(f"in {new.project.root} {ALLOW_REMARK}")
-    elif hosts and hosts.allow and not new.project.spec.adopted_service:
+    elif hosts and hosts.allow and not new.project.spec.application.service:
         admits = f"{new.project.root} admits clients only from its hosts and {', '.join(hosts.allow)}"
         operator.caution(f"{admits}; for others, add to allow under [patroni] there")
     other = new if locked is old else old

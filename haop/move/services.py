@@ -92,14 +92,14 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
     before, after = _repository(old.project.spec), _repository(spec)
     if before and after and before != after:
         yield f"[backup]: new backups go to {after}; the earlier ones stay in {before}"
-    if old.project.spec.guest and spec.endpoint:
+    if old.project.spec.application.hosts_endpoint and spec.endpoint:
         elsewhere = "on other machines, afterwards: haop join" if spec.hosts else "stop the copies elsewhere"
         yield f"{spec.endpoint.service or PRIMARY_NAME}: only this machine's is changed; {elsewhere}"
     if not spec.hosts:
         if old.project.spec.endpoint and (aliases := old.project.spec.endpoint.aliases):
             yield f"until the hand-over, {', '.join(aliases)} may lead to the copy, which takes no writes; db does not"
         return
-    if service := spec.adopted_service:
+    if service := spec.application.service:
         yield f"{service}: its container is replaced within about a second; then its clients wait for the hand-over"
     if spec.endpoint and (name := spec.endpoint.network):
         names = ", ".join((PRIMARY_NAME, REPLICA_NAME, *spec.endpoint.aliases))

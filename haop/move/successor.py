@@ -41,7 +41,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     """
     if folder == old.project.root:
         raise Refused("that is this cluster", hint="name another folder")
-    if old.project.spec.adopted_service and folder == old.project.root.parent:
+    if old.project.spec.application.service and folder == old.project.root.parent:
         raise Refused("that is the application's folder", hint="name a new folder inside it: haop move on-hosts")
     if follower := relation.follower_of(old.project.records):
         raise Refused(f"{follower} follows this cluster, and could not follow several hosts", hint="haop follow --stop")

@@ -69,7 +69,7 @@ def deletion_question(project: Project) -> str:
     Raises:
         Refused: `haop.toml` or `.env` cannot be used.
     """
-    kept = ", ".join(project.spec.adopted.values())
+    kept = ", ".join(project.spec.application.volumes.values())
     if project.is_applied:  # this folder may be a copy, which is about to become another cluster
         raise Refused("data are deleted only with a valid haop.toml and .env", hint="correct them, or: haop join")
     exception = f", except the adopted volume {kept}" if kept else ""
@@ -106,7 +106,7 @@ def _forget_data(cluster: Cluster) -> None:
 def _check_adopted(cluster: Cluster) -> None:
     """An adopted volume is kept: it must have the newest data, and be able to start without the others."""
     engine, runtime, spec = cluster.engine, cluster.runtime, cluster.project.spec
-    for name in spec.adopted:
+    for name in spec.application.volumes:
         if runtime.state(name).state is State.ABSENT:
             continue
         newer = [node.name for node in spec.nodes if node.name != name and cluster.may_be_primary(node.name)]

@@ -50,9 +50,11 @@ def join(folder: Path, name: str | None = None) -> Joined:
         raise Refused(f"{found.root} is the project of {found.spec.name}, not of {name}", hint="choose another folder")
     if found and found.spec.hosts:
         # A copy of an application's folder may have everything, and still needs its service.
-        is_complete = found.spec.guest and (found.root / ENV).exists() and (found.tls / "ca.key").exists()
+        is_complete = (
+            found.spec.application.hosts_endpoint and (found.root / ENV).exists() and (found.tls / "ca.key").exists()
+        )
         joined = Joined(found, ()) if is_complete else _from_hosts(found)
-        if found.spec.guest:
+        if found.spec.application.hosts_endpoint:
             _provide_service(Cluster.of(found), folder)
         return joined
     if found and not found.spec.deployment.in_containers:

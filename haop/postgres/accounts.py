@@ -100,5 +100,9 @@ class Accounts:
     def held_passwords(self) -> dict[str, str]:
         """The passwords that an adopted application has in its own variables, where they differ from `.env`."""
         with suppress(OSError, ValueError):
-            return dict(json.loads((self._project.records / HELD_PASSWORDS).read_bytes())) if self._spec.guests else {}
+            return (
+                dict(json.loads((self._project.records / HELD_PASSWORDS).read_bytes()))
+                if self._spec.application.shares_machine
+                else {}
+            )
         return {}

@@ -125,7 +125,7 @@ def _resources(project: Project) -> Iterator[Path | str | int]:
     """What a copy of the folder can still lead to: containers, volumes, repositories, other disks, processes."""
     if project.home:
         yield project.home
-    yield from project.spec.adopted.values()
+    yield from project.spec.application.volumes.values()
     yield from (Path(each.wal).resolve() for each in project.spec.sidecars.values() if each.wal)
     yield from ((project.state / "local" / node.name / "data").resolve() for node in project.spec.nodes)
     for path in (project.state / "processes").glob("*.json"):

@@ -46,9 +46,15 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         endpoints: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
-    sidecars = (*spec.sidecars.values(), *filter(None, [spec.guest]))
+    sidecars = spec.all_sidecars.values()
     sidecar_files = dict.fromkeys(template for sidecar in sidecars for template in sidecar.templates)
-    names = ["node.sh", "pg_hba.conf", "postgresql.conf", *sidecar_files, *(["adopted.sh"] if spec.adopted else [])]
+    names = [
+        "node.sh",
+        "pg_hba.conf",
+        "postgresql.conf",
+        *sidecar_files,
+        *(["adopted.sh"] if spec.application.volumes else []),
+    ]
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
     strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
     version = VERSIONS[spec.postgres]
@@ -76,7 +82,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "image": node_image(spec),
         "mount": layout(spec.postgres).mount,
         "data": layout(spec.postgres, adopted=True).data,
-        "adopted": list(spec.adopted),
+        "adopted": list(spec.application.volumes),
         "session": settings.options(settings.session_settings(spec.postgres)),
         "log_bytes": spec.local.log_bytes,
         "log_files": spec.local.log_files,
@@ -123,7 +129,7 @@ def compose(
         "patroni": False,
     }
     names = ["compose.yaml", "apply.sh", "health.sh", "init_scripts.sh", "new_cluster.sh"]
-    names += _GUEST_FILES if spec.guests else ()
+    names += _GUEST_FILES if spec.application.shares_machine else ()
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
     files = _rendered(names, values)

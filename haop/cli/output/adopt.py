@@ -50,7 +50,7 @@ def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
             "database": spec.database,
             "owner": spec.owner,
             "nodes": [{"name": node.name, "port": node.port} for node in spec.nodes],
-            "stop_with_stack": spec.stops_with_stack,
+            "stop_with_stack": spec.application.stops_nodes,
             "parameters": shown_settings(spec),
             "passwords": [account.name for account in plan.accounts],
             "remarks": [asdict(remark) for remark in plan.remarks],
@@ -79,7 +79,7 @@ def undo_plan(project: Project, record: Record, lost: str | None) -> Result:
     lines = ["steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1)), ""]
     if lost:
         lines.append(f"{record.container} will not have {lost}")
-        lines.append(f"the cluster's data stay in the volume {spec.adopted.get('db1', 'of db1')}\n")
+        lines.append(f"the cluster's data stay in the volume {spec.application.volumes.get('db1', 'of db1')}\n")
     return Result(lines)
 
 
@@ -96,7 +96,8 @@ def _plan_lines(plan: Adoption) -> list[str]:
     outage, data = "some seconds", f"reuse {storage} for db1 ({move} {taken.after}; nothing is copied)"
     if plan.dump:
         outage = f"about {elapsed_seconds(plan.dump.outage_seconds)}, as rehearsed"
-        data = f"restore a dump into the new volume {spec.adopted['db1']}, compare the rows; {storage} is only read"
+        volume = spec.application.volumes["db1"]
+        data = f"restore a dump into the new volume {volume}, compare the rows; {storage} is only read"
     accounts = ", ".join(account.name for account in plan.accounts)
     nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
     lines = [

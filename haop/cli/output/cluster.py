@@ -41,7 +41,7 @@ def connection_lines(cluster: Cluster) -> Iterator[Part]:
 def stopped(project: Project, services: Sequence[str], *, volumes: bool) -> Result:
     deleted = f"deleted all data of {project.spec.name}" if volumes else "nothing was running"
     lines: list[Part] = [Text(f"stopped {', '.join(services)}" if services else deleted)]
-    if volumes and (kept := ", ".join(project.spec.adopted.values())):
+    if volumes and (kept := ", ".join(project.spec.application.volumes.values())):
         lines.append(f"kept the adopted volume {kept}: haop did not create it")
     if volumes and salvage.list_folders(project):
         lines.append("kept the discarded WAL, which has rows of these data: haop salvage list")

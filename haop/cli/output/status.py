@@ -131,7 +131,7 @@ def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
 def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
     """A line for each sidecar, then the images in use."""
     for name, service in assessment.sidecars.items():
-        if spec.follows and name in spec.guests:  # a promotion starts it
+        if spec.follows and name in spec.application.sidecars:  # a promotion starts it
             continue
         port = _port(spec, name)
         where = (

@@ -120,7 +120,7 @@ def anonymous_volume(facts: Facts) -> Results:
 
 def _is_anonymous(facts: Facts, mount: MountFacts) -> bool:
     """Whether the volume is anonymous; an adopted one is named in haop.toml, even if its name looks anonymous."""
-    return bool(_ANONYMOUS.fullmatch(mount.source)) and mount.source not in facts.spec.adopted.values()
+    return bool(_ANONYMOUS.fullmatch(mount.source)) and mount.source not in facts.spec.application.volumes.values()
 
 
 @_check("data-on-macos-folder", runtime="compose")

@@ -73,7 +73,11 @@ def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, 
         **{role: (key, secrets.values[key]) for role, key in keys.items() if secrets.values.get(key)},
         secrets.admin_user: (ADMIN_KEY if secrets.admin_user == ADMIN else "POSTGRES_PASSWORD", secrets.admin_password),
         # An adopted application may have its own; application-refused says if neither works.
-        **({} if facts.spec.adopted_service else {facts.spec.owner: ("DATABASE_PASSWORD", secrets.database_password)}),
+        **(
+            {}
+            if facts.spec.application.service
+            else {facts.spec.owner: ("DATABASE_PASSWORD", secrets.database_password)}
+        ),
         secrets.replication_user: ("REPLICATION_PASSWORD", secrets.replication_password),
         secrets.rewind_user: ("REWIND_PASSWORD", secrets.rewind_password),
         secrets.monitor_user: ("MONITOR_PASSWORD", secrets.monitor_password),

@@ -358,7 +358,7 @@ def _endpoint_access(spec: ClusterSpec, secrets: Secrets) -> Iterator[str]:
         own = (*(user for user in users if user != spec.owner), READER, authentication.POOLER, authentication.EXPORTER)
         yield "hostnossl all " + ",".join(f'"{user}"' for user in own) + " all reject"
         yield "hostnossl all all samehost scram-sha-256"
-    if spec.guest:  # it asks each node for its role, from a network that only Docker knows
+    if spec.application.hosts_endpoint:  # it asks each node for its role, from a network that only Docker knows
         databases = f"{maintenance.DATABASE},{maintenance.FALLBACK}"
         yield f'hostssl {databases} "{secrets.monitor_user}" all scram-sha-256 clientcert=verify-ca'
 

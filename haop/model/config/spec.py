@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Any, Self
 
 from haop.model.config import limits
+from haop.model.config.application import ApplicationSpec
 from haop.model.config.databases import (
     SQL_NAME,
     SQL_NAME_RULE,
@@ -40,8 +41,10 @@ from haop.model.config.sections import (
     Compatibility,
     ComposeSpec,
     GuardSpec,
+    ImageLayout,
     check_limits,
     check_zero_loss,
+    layout,
     notifies,
     parameters_from,
 )
@@ -144,7 +147,7 @@ class ClusterSpec:
     compose: ComposeSpec = field(default_factory=ComposeSpec)
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
     endpoint: ProxySpec | None = None
-    guest: Sidecar | None = None  # over hosts: the endpoint, if it is a service of the application's Compose project
+    _hosts_endpoint: Sidecar | None = None  # see `application`
     pages: PagesSpec | None = None  # the application's pages that a drill requests
     hosts: HostsSpec = NO_HOSTS
     ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
@@ -246,29 +249,33 @@ class ClusterSpec:
         return DEPLOYMENTS[self.runtime]
 
     @property
-    def adopted(self) -> Mapping[str, str]:
-        """Nodes with a volume that haop did not create and never deletes, and that volume."""
-        return {node.name: node.volume for node in self.nodes if node.volume}
+    def application(self) -> ApplicationSpec:
+        endpoint = self.endpoint or ProxySpec()
+        return ApplicationSpec(
+            volumes={node.name: node.volume for node in self.nodes if node.volume},
+            service=endpoint.service,
+            stops_nodes=endpoint.stop_with_stack,
+            sidecars=frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of),
+            hosts_endpoint=self._hosts_endpoint,
+            endpoint_volume=f"haop-endpoint-{self.name}",
+        )
 
     @property
-    def guests(self) -> frozenset[str]:
-        """The sidecars whose containers belong to the application's Compose project."""
-        return frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of)
+    def layout(self) -> ImageLayout:
+        """The paths in the containers of the nodes."""
+        return layout(self.postgres, adopted=bool(self.application.volumes))
 
     @property
-    def adopted_service(self) -> str | None:
-        """The service of the application's Compose project that the endpoint runs as."""
-        return self.endpoint.service if self.endpoint else None
+    def own_sidecars(self) -> tuple[str, ...]:
+        """The sidecars that haop's own stack runs."""
+        return tuple(name for name, sidecar in self.sidecars.items() if not sidecar.guest_of)
 
     @property
-    def guest_volume(self) -> str:
-        """Over hosts: the volume with the files of that service. Its name is not that of an orphan."""
-        return f"haop-endpoint-{self.name}"
-
-    @property
-    def stops_with_stack(self) -> bool:
-        """Whether the nodes stop and start with the service of an adopted application."""
-        return bool(self.endpoint and self.endpoint.stop_with_stack)
+    def all_sidecars(self) -> Mapping[str, Sidecar]:
+        """The sidecars, with the one that runs on no host of `haop.toml`."""
+        if endpoint := self._hosts_endpoint:
+            return {**self.sidecars, endpoint.name: endpoint}
+        return self.sidecars
 
     @property
     def all_databases(self) -> tuple[DatabaseSpec, ...]:
@@ -321,7 +328,7 @@ class ClusterSpec:
         nodes = _nodes(top, hosts_spec)
         for name in (node.name for node in nodes if node.name.startswith("notify-")):
             sidecars.pop(name, None)  # an earlier release allowed that name; its host does without a standby
-        guest = sidecars.pop(ENDPOINT, None) if hosts_spec else None  # no host of haop.toml is its own
+        hosts_endpoint = sidecars.pop(ENDPOINT, None) if hosts_spec else None  # no host of haop.toml is its own
         first = DatabaseSpec(
             database.name("name", SQL_NAME, SQL_NAME_RULE),
             database.name("owner", SQL_NAME, SQL_NAME_RULE),
@@ -355,7 +362,7 @@ class ClusterSpec:
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
             sidecars=sidecars,
             endpoint=hosts_spec.endpoint if hosts_spec else _endpoint(top, runtime),
-            guest=guest,
+            _hosts_endpoint=hosts_endpoint,
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
             ignored_keys=tuple(f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ())),
         )
@@ -473,11 +480,11 @@ def _check_notifier(spec: ClusterSpec) -> None:
 
 def _check_adoption(spec: ClusterSpec) -> None:
     """Check the keys that `haop adopt` sets."""
-    if spec.stops_with_stack and not spec.guard.enabled:
+    if spec.application.stops_nodes and not spec.guard.enabled:
         raise SpecError("endpoint.stop_with_stack", "it needs the guard: set guard.enabled = true, or remove this key")
     if spec.hosts and (key := next((key for key in SURROUNDINGS if getattr(spec.compose, key)), None)):
         raise SpecError(f"compose.{key}", 'only with runtime = "compose"')
-    if spec.adopted and spec.deployment is not COMPOSE:
+    if spec.application.volumes and spec.deployment is not COMPOSE:
         raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')
 
 

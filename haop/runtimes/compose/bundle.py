@@ -71,7 +71,7 @@ def _parts(project: Project, hba: str) -> dict[str, Files]:
     if configuration := applied.staged(project):
         parts[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}
         parts["home/project"] = applied.for_guard(configuration)
-    for name in spec.guests:  # another Compose project cannot mount volumes that its files do not declare
+    for name in spec.application.sidecars:  # another Compose project cannot mount volumes that its files do not declare
         scripts = {path.removeprefix(f"{name}/"): each for path, each in stack.items() if path.startswith(f"{name}/")}
         parts |= {"home/guest-scripts": scripts, "home/guest-secrets": secrets[name]}
     return parts

@@ -66,7 +66,7 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
         raise projects.former_name(former, spec.name)
     for name in (*(node.name for node in spec.nodes), "cluster", *features.sidecars_with_data()):
         containers.volume_exists(name)
-    for name, volume in spec.adopted.items():
+    for name, volume in spec.application.volumes.items():
         check_adopted(containers.client, name, volume)
     check_image(spec, containers)
     check_running(spec, containers)
@@ -305,7 +305,7 @@ def _check_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pu
 def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
     """The data directory in a node's volume, in the folder of any version; None if the volume has none."""
     mount = PurePosixPath(layout(spec.postgres).mount)
-    layouts = (layout(version, adopted=bool(spec.adopted)) for version in POSTGRES_VERSIONS)
+    layouts = (layout(version, adopted=bool(spec.application.volumes)) for version in POSTGRES_VERSIONS)
     locations = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))
     return next(
         (location for location in locations if containers.files.size(name, location / "PG_VERSION") is not None), None

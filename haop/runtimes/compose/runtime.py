@@ -489,12 +489,14 @@ class ComposeRuntime(Runtime):
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
         names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
-        for name in names - (set() if volumes else self._spec.guests):
+        for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network a guest could never start again
-        for network in self._networks.names[1:] if self._spec.guests and not volumes else self._networks.names:
+        for network in (
+            self._networks.names[1:] if self._spec.application.shares_machine and not volumes else self._networks.names
+        ):
             containers.remove_network(network)
         if volumes:
-            for name in sorted(orphans.find(containers, self._spec.name) - self._spec.adopted.keys()):
+            for name in sorted(orphans.find(containers, self._spec.name) - self._spec.application.volumes.keys()):
                 if not bundle.is_applied_volume(name):
                     report(f"the volume {self._volume(name)}")
                 orphans.remove(containers, self._spec.name, name)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from haop.errors import HaopError
-from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Job, Service
 from haop.runtimes.base import RESTORED
@@ -100,7 +99,7 @@ def run_job(
     """
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-    paths = layout(spec.postgres, adopted=bool(spec.adopted))
+    paths = spec.layout
     environment = {
         "HAOP_VOLUME": _VOLUME,
         "PGDATA": _VOLUME + paths.data.removeprefix(paths.mount),

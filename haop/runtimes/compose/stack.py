@@ -57,7 +57,7 @@ class ContainerCreator:
             The outdated services that are running.
         """
         bundle.write(self._project, services)
-        if self._spec.guests:
+        if self._spec.application.shares_machine:
             self._containers.ensure_network(self._spec.name)
         services = {name: service for name, service in services.items() if not service.is_guest}
         existing = {name: found for name in services if (found := self._containers.inspect(name))}
@@ -171,7 +171,7 @@ class ContainerCreator:
 
     def ensure(self, name: str) -> None:
         """Create the container if it is missing; with the applied copy, as the guard has last seen it."""
-        if self._containers.inspect(name) is not None or name in self._spec.guests:
+        if self._containers.inspect(name) is not None or name in self._spec.application.sidecars:
             return
         if not self._project.is_applied:
             self._up(name, report=_ignore_progress)
@@ -265,14 +265,16 @@ class Stack:
         self.project = project
         self.spec = project.spec
         self.identity = identity
-        self.data = PurePosixPath(layout(project.spec.postgres, adopted=bool(project.spec.adopted)).data)
+        self.data = PurePosixPath(project.spec.layout.data)
 
     @cached_property
     def containers(self) -> "Containers":
         """The containers, through Docker's API."""
         from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        return Containers(self.spec.name, self.identity, self.spec.adopted, guests=self.spec.guests)
+        return Containers(
+            self.spec.name, self.identity, self.spec.application.volumes, guests=self.spec.application.sidecars
+        )
 
     @cached_property
     def creator(self) -> ContainerCreator:

@@ -47,11 +47,11 @@ class Guests:
         archives = packed(scripts, 0, 0o555), packed(secrets, 0)
 
         def write(containers: "Containers") -> None:
-            helpers.write_volume(containers, node_image(self._spec), self._spec.guest_volume, archives)
+            helpers.write_volume(containers, node_image(self._spec), self._spec.application.endpoint_volume, archives)
 
         if not only_here:
             on_each(self._stacks, lambda stack: write(stack.containers))
-        is_missing = only_here and not volumes.exists(self.local.client, self._spec.guest_volume)
+        is_missing = only_here and not volumes.exists(self.local.client, self._spec.application.endpoint_volume)
         if is_missing or self._has_own_volume():
             write(self.local)
 
@@ -96,7 +96,7 @@ class Guests:
             from haop.docker.containers import GUEST  # noqa: PLC0415 - see above
 
             helpers.remove_labelled(containers, f"{GUEST}={self._spec.name}")
-            helpers.remove_volume(containers, self._spec.guest_volume)
+            helpers.remove_volume(containers, self._spec.application.endpoint_volume)
 
         if self._has_own_volume():
             remove(self.local)
@@ -107,12 +107,14 @@ class Guests:
         """The engine of this machine."""
         from haop.docker.containers import Containers  # noqa: PLC0415 - see above
 
-        return Containers(self._spec.name, None, guests={self._name} if self._spec.guest else set())
+        return Containers(
+            self._spec.name, None, guests={self._name} if self._spec.application.hosts_endpoint else set()
+        )
 
     @property
     def _name(self) -> str:
-        assert self._spec.guest
-        return self._spec.guest.name
+        assert self._spec.application.hosts_endpoint
+        return self._spec.application.hosts_endpoint.name
 
     def _has_own_volume(self) -> bool:
         """Whether this machine is no host, and has been given the service. An operator's machine needs no Docker."""
@@ -120,5 +122,5 @@ class Guests:
 
         with suppress(HaopError):
             is_host = any(ssh.is_this_machine(stack.host) for stack in self._stacks.values())
-            return not is_host and volumes.exists(self.local.client, self._spec.guest_volume)
+            return not is_host and volumes.exists(self.local.client, self._spec.application.endpoint_volume)
         return False

@@ -390,7 +390,7 @@ class HostsRuntime(Runtime):
             elif not orphan.has_data:
                 self.stop(self.name_of(orphan))
         unreachable = on_each(self._stacks, remove)
-        if volumes and self._spec.guest:
+        if volumes and self._spec.application.hosts_endpoint:
             self.guests.delete()
         if volumes and not unreachable:
             deployment.write(self._project, deployment.Deployment())
