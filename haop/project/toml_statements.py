@@ -1,0 +1,182 @@
+"""The statements of a TOML text: headers, assignments, and the lines between them. Pure.
+
+tomlkit gets one statement at a time. Given a whole file, it moves a `[[nodes]]` at the end up to the others, puts a
+new key below the comments of the next table, and lets a new header capture the keys that follow a dotted one.
+"""
+
+# ruff: noqa: PLC0415 - only a command that edits needs tomlkit, and the image of the guard lacks it
+
+import io
+import json
+import tomllib
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from difflib import SequenceMatcher
+from typing import Any, TypeAlias
+
+Keys: TypeAlias = tuple[str | int, ...]  # from the top of the document; a number is an entry of an array of tables
+
+
+@dataclass(frozen=True, slots=True)
+class Statement:
+    text: str  # whole lines, with their ends
+    table: Keys  # of the header above it, or its own
+    keys: Keys  # what it defines; none for a comment or a blank line
+
+    @property
+    def is_assignment(self) -> bool:
+        return len(self.keys) > len(self.table)
+
+    def is_within(self, keys: Keys) -> bool:
+        return self.keys[: len(keys)] == keys
+
+
+def parse(text: str) -> dict[str, Any]:
+    """The document, whatever the line ends and the byte order mark. Raises `tomllib.TOMLDecodeError`."""
+    return tomllib.loads(_with_plain_ends(text).removeprefix("\ufeff"))
+
+
+def meaning(text: str) -> dict[str, Any] | None:
+    """As `parse`, but None if the text is not TOML."""
+    try:
+        return parse(text)
+    except tomllib.TOMLDecodeError:
+        return None
+
+
+def is_same(one: object, other: object) -> bool:
+    """Unlike `==`, this tells 1 from 1.0 and from true."""
+    return _canonical(one) == _canonical(other)
+
+
+def lines(text: str) -> list[str]:
+    """With their ends. `str.splitlines` also splits at characters that a comment may contain."""
+    return io.StringIO(text, newline="").readlines()
+
+
+def split(text: str) -> Iterator[Statement]:
+    """The statements of a valid text; together they are that text."""
+    table: Keys = ()
+    entries: Counter[Keys] = Counter()
+    for written in _complete(text):
+        beginning = written.lstrip()
+        if not beginning or beginning.startswith("#"):
+            yield Statement(written, table, ())
+        elif beginning.startswith("["):
+            *parents, last = _names(written)
+            table = ()
+            for name in parents:
+                table += (name,)
+                if entries[table]:
+                    table += (entries[table] - 1,)
+            table += (last,)
+            if beginning.startswith("[["):
+                entries[table] += 1
+                table += (entries[table] - 1,)
+            yield Statement(written, table, table)
+        else:
+            yield Statement(written, table, (*table, *_names(written)))
+
+
+def header(keys: Keys) -> str:
+    if isinstance(keys[-1], int):
+        return f"[[{_dotted(keys)}]]"
+    return f"[{_dotted(keys)}]"
+
+
+def assignment(keys: Keys, value: object) -> str:
+    return f"{_dotted(keys)} = {_inline(value).as_string()}"
+
+
+def with_value(text: str, value: object) -> str:
+    """An assignment with another value."""
+    import tomlkit
+
+    body = text.rstrip("\r\n")
+    ending = text.removeprefix(body)
+    document = tomlkit.parse(_with_plain_ends(body))
+    *parents, last = _names(text)
+    table: Any = document
+    for name in parents:
+        table = table[name]
+    _assign(table, last, value)
+    return document.as_string().replace("\n", ending) + ending
+
+
+def _assign(parent: Any, key: str | int, value: object) -> None:
+    """Arrays and inline tables change in place, for the sake of their layout and the comments in them."""
+    old = parent[key]
+    if is_same(parent.unwrap()[key], value):
+        return
+    if isinstance(old, list) and isinstance(value, list):
+        _assign_elements(old, value)
+    elif isinstance(old, dict) and isinstance(value, dict) and _has_same_keys(old, value):
+        for name, each in value.items():
+            _assign(old, name, each)
+    else:
+        parent[key] = _inline(value)
+
+
+def _has_same_keys(old: object, new: object) -> bool:
+    """Otherwise an inline table is written anew: tomlkit may misplace commas and dotted keys in it."""
+    if not isinstance(old, dict):
+        return not isinstance(new, dict)
+    return isinstance(new, dict) and set(old) == set(new) and all(_has_same_keys(old[key], new[key]) for key in new)
+
+
+def _assign_elements(array: Any, values: list[Any]) -> None:
+    matcher = SequenceMatcher(a=[*map(_canonical, array.unwrap())], b=[*map(_canonical, values)])
+    for _, begin, end, first, last in reversed(matcher.get_opcodes()):
+        for index in reversed(range(begin + last - first, end)):
+            del array[index]
+        for index, value in enumerate(values[first:last], begin):
+            if index < end:
+                _assign(array, index, value)
+            else:
+                array.insert(index, _inline(value))
+
+
+def _inline(value: object) -> Any:
+    import tomlkit
+
+    array = tomlkit.array()  # in an array, a table gets no header
+    array.append(value)
+    return array.item(0)
+
+
+def _complete(text: str) -> Iterator[str]:
+    pending = ""
+    for line in lines(text):
+        pending += line
+        if meaning(pending) is not None:
+            yield pending
+            pending = ""
+
+
+def _names(statement: str) -> list[str]:
+    """The parts of its dotted key, without quotes."""
+    import tomlkit
+    from tomlkit.items import Table
+
+    names = []
+    item: Any = tomlkit.parse(_with_plain_ends(statement))
+    while isinstance(item, tomlkit.TOMLDocument | Table) and item:
+        (name,) = item
+        names.append(name)
+        item = item[name]
+    return names
+
+
+def _dotted(keys: Keys) -> str:
+    import tomlkit
+
+    return ".".join(tomlkit.key(key).as_string() for key in keys if isinstance(key, str))
+
+
+def _canonical(value: object) -> str:
+    return json.dumps(value, sort_keys=True, default=str)
+
+
+def _with_plain_ends(text: str) -> str:
+    return text.replace("\r\n", "\n").replace("\r", "\n")
