@@ -1,7 +1,6 @@
 """Runs haop and Docker on the source's machine, through ssh. Only the set-up needs it."""
 
 import json
-import os
 import re
 import shlex
 import socket
@@ -13,13 +12,14 @@ from pathlib import Path
 from typing import Any, Self
 
 from haop.errors import CommandFailed, HostUnreachable, Refused
-from haop.system.programs import run, stream, watch
+from haop.system.programs import stream, watch
+from haop.system.ssh_command import Destination, environment
 
 _URL = re.compile(r"ssh://(?P<login>(?:\w[\w.-]*@)?[A-Za-z0-9][\w.-]*)(?::(?P<port>\d{1,5}))?(?P<path>/[^\0\n]*)")
-_OPTIONS = ("-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ControlPath=none")
+_OPTIONS = ("ConnectTimeout=10", "ServerAliveInterval=5")
 # A command of ssh has no login's PATH. pipx installs into the second folder; the third is where haop is here.
 _HAOP = 'PATH=$PATH:$HOME/.local/bin:$0; exec haop "$@"'
-_PASSED_ENV = ("HOME", "SSH_AUTH_SOCK", "DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
+_DOCKER_ENV = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +53,7 @@ class Remote:
         Raises:
             Refused: it has no IPv4 address, or is this machine's loopback interface.
         """
-        settings = run(("ssh", "-G", *self._target), environment=_environment()).stdout
-        name = next((line.split()[1] for line in settings.splitlines() if line.startswith("hostname ")), self.host)
+        name = self._destination.settings().get("hostname", self.host)
         try:
             address = socket.gethostbyname(name)
         except (OSError, UnicodeError) as error:
@@ -75,10 +74,10 @@ class Remote:
             HostUnreachable: ssh has failed.
         """
         arguments = ("-C", self.folder, "follow", "--json", "--serve", json.dumps(request))
-        command = shlex.join(("sh", "-lc", _HAOP, str(Path(sys.executable).parent), *arguments))
+        argv = self._in_login_shell(_HAOP, str(Path(sys.executable).parent), *arguments)
         output = b""
         try:
-            for chunk in stream(("ssh", *_OPTIONS, *self._target, command), report, environment=_environment()):
+            for chunk in stream(argv, report, environment=environment(*_DOCKER_ENV)):
                 output += chunk
         except CommandFailed as error:
             raise self._explained(error, output) from error
@@ -93,12 +92,15 @@ class Remote:
         Raises:
             CommandFailed: with the last lines of its output.
         """
-        save = shlex.join(("ssh", *_OPTIONS, *self._target, shlex.join(("sh", "-lc", 'docker save "$0"', image))))
-        watch(("sh", "-c", f"{save} | docker load"), report, environment=_environment())
+        save = shlex.join(self._in_login_shell('docker save "$0"', image))
+        watch(("sh", "-c", f"{save} | docker load"), report, environment=environment(*_DOCKER_ENV))
 
     @property
-    def _target(self) -> tuple[str, ...]:
-        return (*(("-p", self.port) if self.port else ()), "--", self.login)
+    def _destination(self) -> Destination:
+        return Destination(self.login, int(self.port) if self.port else None)
+
+    def _in_login_shell(self, script: str, *arguments: str) -> tuple[str, ...]:
+        return self._destination.command(shlex.join(("sh", "-lc", script, *arguments)), options=_OPTIONS)
 
     def _explained(self, error: CommandFailed, output: bytes) -> Exception:
         with suppress(IndexError, KeyError, ValueError):
@@ -112,9 +114,5 @@ class Remote:
         reason = error.message.partition(": ")[2]
         if "exit code 127" in error.message:
             return Refused(f"{self.login} has no command haop", hint="put it on the PATH of that user's login")
-        hint = f"this must work without a question: {shlex.join(('ssh', *self._target[:-2], self.login, 'true'))}"
+        hint = f"this must work without a question: {self._destination.to_type('true')}"
         return HostUnreachable(f"ssh to {self.host} has failed: {reason}", hint=hint)
-
-
-def _environment() -> dict[str, str]:
-    return {name: os.environ[name] for name in _PASSED_ENV if name in os.environ}

@@ -73,10 +73,10 @@ def test_former_address_is_removed_from_pg_hba():
 
 
 @pytest.mark.parametrize(("settings", "direct"), [
-    ("hostname 10.0.0.1", True),
-    ("hostname 192.0.2.1", False),
-    ("hostname 10.0.0.1\nproxyjump gate", False),
-    ("hostname 10.0.0.1\nproxycommand nc %h %p", False),
+    ({"hostname": "10.0.0.1"}, True),
+    ({"hostname": "192.0.2.1"}, False),
+    ({"hostname": "10.0.0.1", "proxyjump": "gate"}, False),
+    ({"hostname": "10.0.0.1", "proxycommand": "nc %h %p"}, False),
 ])  # fmt: skip
 def test_client_address_from_sshd_is_trusted_only_for_direct_connections(settings, direct):
     assert is_direct(settings, {"10.0.0.1"}) is direct

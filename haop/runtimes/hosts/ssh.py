@@ -13,10 +13,9 @@ import shlex
 import socket
 import stat
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from itertools import pairwise
-from os import environ
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -24,17 +23,14 @@ from haop.errors import CommandFailed, HaopError, HostUnreachable, Refused
 from haop.model.config.hosts import HostSpec, is_address
 from haop.model.service import Endpoint
 from haop.system.programs import attached, run
+from haop.system.ssh_command import Destination, environment
 
 _SECONDS = 10.0
-_OPTIONS = (
-    "BatchMode=yes", "ConnectTimeout=5", "ServerAliveInterval=2", "ServerAliveCountMax=3", "ExitOnForwardFailure=yes",
-    "StreamLocalBindUnlink=yes", "ControlMaster=auto", "ControlPersist=10m",
-)  # fmt: skip
-_PASSED_ENV = ("HOME", "SSH_AUTH_SOCK", "DOCKER_CONFIG")
+_CONNECT = ("ConnectTimeout=5",)
+_FORWARDING = (*_CONNECT, "ServerAliveInterval=2", "ServerAliveCountMax=3", "ExitOnForwardFailure=yes")
+_SHARED = (*_FORWARDING, "StreamLocalBindUnlink=yes", "ControlMaster=auto", "ControlPersist=10m")
 
 _ANY_PORT = 9  # nothing is sent
-# A separate connection: a multiplexed one may have been opened from a former address.
-_SOURCE_OPTIONS = ("-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "ControlPath=none")
 # Prints the client's address, then the route to each argument.
 _SOURCES_SCRIPT = (
     'echo "client $SSH_CONNECTION"; PATH=$PATH:/usr/sbin:/sbin; for peer; do '
@@ -70,7 +66,7 @@ def of_context(name: str) -> str:
     """
     argv = ("docker", "context", "inspect", name, "--format", "{{.Endpoints.docker.Host}}")
     try:
-        address = run(argv, environment=_environment()).stdout.strip()
+        address = run(argv, environment=environment("DOCKER_CONFIG")).stdout.strip()
     except CommandFailed as error:
         raise Refused(f"no Docker context '{name}': {error.message}", hint="docker context ls") from error
     if not address.startswith(("ssh://", "unix://")):
@@ -91,10 +87,10 @@ def reverse_tunnel(host: HostSpec, server: Endpoint) -> Iterator[None]:
     if not host.docker.startswith("ssh:"):
         yield
         return
-    options = [word for option in (*_OPTIONS[:5], "ControlPath=none") for word in ("-o", option)]
     forward = f"127.0.0.1:{server.port}:{server.host}:{server.port}"
-    argv = ("ssh", *options, "-R", forward, *_target(host), "echo ready; while sleep 60; do echo; done")
-    with attached(argv, environment=_environment(), ready="ready"):
+    script = "echo ready; while sleep 60; do echo; done"
+    argv = _destination(host).command(script, options=_FORWARDING, flags=("-R", forward))
+    with attached(argv, environment=environment(), ready="ready"):
         yield
 
 
@@ -116,13 +112,13 @@ def local_end(host: HostSpec, server: Endpoint) -> Endpoint:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         free = int(probe.getsockname()[1])
     control = _base_path(host).with_suffix(".control")
-    argv = ("-o", f"ControlPath={control}", "-L", f"127.0.0.1:{free}:{server.host}:{server.port}", *_target(host))
+    forward = f"127.0.0.1:{free}:{server.host}:{server.port}"
 
     def cancel() -> None:
         with suppress(CommandFailed):
-            run(("ssh", "-O", "cancel", *argv), environment=_environment(), timeout=_SECONDS)
+            _run(_destination(host).request(control, "cancel", "-L", forward))
 
-    run(("ssh", "-O", "forward", *argv), environment=_environment(), timeout=_SECONDS)
+    _run(_destination(host).request(control, "forward", "-L", forward))
     atexit.register(cancel)
     return Endpoint("127.0.0.1", free)
 
@@ -131,16 +127,15 @@ def ssh_port(host: HostSpec) -> int | None:
     """The port of the host's sshd, from ssh's configuration; None if haop reaches the host without ssh."""
     if not host.docker.startswith("ssh:"):
         return None
-    settings = run(("ssh", "-G", *_target(host)), environment=_environment()).stdout
-    return next(int(line.split()[1]) for line in settings.splitlines() if line.startswith("port "))
+    return int(_destination(host).settings()["port"])
 
 
 def free_disk(host: HostSpec, folder: str) -> int | None:
     """The free bytes of the file system that has this folder of the host; None if the user of ssh cannot see it."""
     control, command = _base_path(host).with_suffix(".control"), shlex.join(("df", "-Pk", folder))
-    argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), command)
+    argv = _destination(host).command(command, control=control)
     try:
-        output = run(argv, environment=_environment(), timeout=_SECONDS).stdout
+        output = _run(argv)
     except CommandFailed:
         return None
     found = re.search(r" (\d+) +\d+% ", output)  # the names of the device and the mount point may have spaces
@@ -152,24 +147,24 @@ def _forward(host: HostSpec, base_path: Path, sockets: str) -> None:
     log, control = base_path.with_suffix(".log"), base_path.with_suffix(".control")
     if control.exists():  # a control master that no longer forwards would accept the request without effect
         _close(host, control)
-    options = [word for option in (*_OPTIONS, f"ControlPath={control}") for word in ("-o", option)]
+    command = _destination(host).command("true", options=_SHARED, flags=("-L", sockets), control=control)
     # The background process keeps its output open. Redirect it to a file, so that haop does not wait for EOF.
-    argv = ("sh", "-c", 'exec "$@" >"$0" 2>&1', str(log), "ssh", *options, "-L", sockets, *_target(host), "true")
+    argv = ("sh", "-c", 'exec "$@" >"$0" 2>&1', str(log), *command)
     try:
-        run(argv, environment=_environment(), timeout=_SECONDS)
+        _run(argv)
     except CommandFailed as error:
         lines: list[str] = []
         with suppress(OSError):
             lines = log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
         reason = lines[-1] if lines else error.message
         raise HostUnreachable(
-            f"{host.name} does not answer: {reason}", hint=f"try it: ssh {' '.join(_target(host))} docker version"
+            f"{host.name} does not answer: {reason}", hint=f"try it: {_destination(host).to_type('docker version')}"
         ) from error
 
 
 def _close(host: HostSpec, control: Path) -> None:
     with suppress(CommandFailed):
-        run(("ssh", "-O", "exit", "-o", f"ControlPath={control}", *_target(host)), timeout=_SECONDS)
+        _run(_destination(host).request(control, "exit"))
 
 
 def _closes_connection(path: Path) -> bool:
@@ -190,9 +185,9 @@ def _not_forwarded(host: HostSpec, control: Path) -> HostUnreachable:
     Closes the connection, because changed permissions apply only to a new one.
     """
     command = f"docker -H {shlex.quote(f'unix://{host.socket}')} version >/dev/null"
-    argv = ("ssh", "-o", "BatchMode=yes", "-o", f"ControlPath={control}", *_target(host), command)
+    argv = _destination(host).command(command, control=control)
     try:
-        run(argv, environment=_environment(), timeout=_SECONDS)
+        _run(argv)
     except CommandFailed as error:
         return HostUnreachable(
             f"Docker on {host.name} does not answer: {error.message.splitlines()[-1]}",
@@ -207,15 +202,14 @@ def _not_forwarded(host: HostSpec, control: Path) -> HostUnreachable:
     )
 
 
-def _target(host: HostSpec) -> tuple[str, ...]:
-    """The destination arguments of ssh."""
+def _destination(host: HostSpec) -> Destination:
     url = urlsplit(host.docker)
     name = url.netloc.partition(":")[0]  # not `hostname`, which is in lower case: an alias may have capitals
-    return (*(("-p", str(url.port)) if url.port else ()), "--", name)
+    return Destination(name, url.port)
 
 
-def _environment() -> dict[str, str]:
-    return {name: os.environ[name] for name in _PASSED_ENV if name in os.environ}
+def _run(argv: Sequence[str]) -> str:
+    return run(argv, environment=environment(), timeout=_SECONDS).stdout
 
 
 def _listens(path: Path) -> bool:
@@ -278,21 +272,27 @@ def source_addresses(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], se
     own = resolved(host.address)
     if not host.docker.startswith("ssh:"):
         return routed(own), own | routed(address for peer in peers for address in resolved(peer))
-    target, direct, output = f"ssh://{urlsplit(host.docker).netloc}", False, ""
-    kept = {name: environ[name] for name in ("HOME", "SSH_AUTH_SOCK") if name in environ}
+    destination, direct, output = _destination(host), False, ""
+    script = shlex.join(("sh", "-c", _SOURCES_SCRIPT, "sh", *peers))
     with suppress(CommandFailed):
-        direct = is_direct(run(("ssh", "-G", "--", target), environment=kept).stdout, own)
-        family = ("-6" if ":" in host.address else "-4",) if direct else ()
-        argv = ("ssh", *_SOURCE_OPTIONS, *family, "--", target, shlex.join(("sh", "-c", _SOURCES_SCRIPT, "sh", *peers)))
-        output = run(argv, environment=kept, timeout=_SECONDS).stdout
-    operator = set() if direct and not output else (direct and _addresses_after("client", output)) or routed(own)
+        direct = is_direct(destination.settings(), own)
+        flags = []
+        if direct:
+            flags.append("-6" if ":" in host.address else "-4")
+        # Not on the shared connection, which may have been opened from a former address.
+        output = _run(destination.command(script, options=_CONNECT, flags=flags))
+    if not direct:
+        operator = routed(own)
+    elif output:
+        operator = _addresses_after("client", output) or routed(own)
+    else:
+        operator = set()
     return operator, own | _addresses_after("src", output)
 
 
-def is_direct(settings: str, addresses: set[str]) -> bool:
-    """Whether ssh connects directly to one of these addresses, according to the output of `ssh -G`."""
-    values = dict(line.partition(" ")[::2] for line in settings.splitlines())
-    return not {"proxyjump", "proxycommand"} & values.keys() and bool(resolved(values["hostname"]) & addresses)
+def is_direct(settings: Mapping[str, str], addresses: set[str]) -> bool:
+    """Whether ssh connects directly to one of these addresses, according to its settings."""
+    return not {"proxyjump", "proxycommand"} & settings.keys() and bool(resolved(settings["hostname"]) & addresses)
 
 
 def _addresses_after(word: str, output: str) -> set[str]:
