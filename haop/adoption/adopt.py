@@ -33,6 +33,7 @@ from haop.runtimes.compose.preflight import check_settings
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.tolerance import tolerated
 from haop.upgrade import databases
 
 _ENDPOINT = PrimaryEndpoint.name
@@ -225,7 +226,7 @@ def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
 def _abandon(folder: Path, state: Record) -> None:
     """Remove all that haop has created."""
     cluster = Cluster.of(load(folder))
-    with connect_client() as docker, suppress(HaopError):
+    with connect_client() as docker, tolerated("containers or volumes of the rehearsal may be left"):
         cluster.runtime.down(volumes=True, report=lambda _: None)
         if state.override:
             docker.remove_volume(placeholder.name(state.override))

@@ -207,7 +207,7 @@ class OldContainerClient:
         def answering() -> tuple[OldContainer, OldServer] | None:
             if not (old := self.find(started.id)).running:
                 raise HaopError(f"{name} has ended", hint=hint)
-            with suppress(HaopError):
+            with suppress(HaopError):  # it is starting; the wait reports one that never answers
                 return old, self.query_server(old)
             return None
 
@@ -388,7 +388,7 @@ class OldContainerClient:
         """The image's variables that NAME_FILE gives; one whose file cannot be read is unknown."""
         found = {}
         for name in READ_VARIABLES:
-            with suppress(HaopError):
+            with suppress(HaopError):  # the login that needs the variable reports its failure
                 if environment.get(f"{name}_FILE") and not environment.get(name):
                     found[name] = self._shell(container, f'cat "${name}_FILE"', "root").rstrip("\n")
         return found

@@ -10,10 +10,11 @@ from pathlib import Path
 
 from haop.cluster import Cluster, access, adopted_volume
 from haop.cluster.feature import Feature
-from haop.errors import HaopError
+from haop.errors import NoPrimary
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 
 class AdoptionFeature(Feature):
@@ -34,7 +35,7 @@ class AdoptionFeature(Feature):
         if cluster.project.spec.application.shares_machine:
             from haop.adoption import passwords
 
-            with suppress(HaopError):  # there may be no primary
+            with tolerated("the application's passwords were not noted"), suppress(NoPrimary):
                 passwords.follow(cluster, may_set=False)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
@@ -46,7 +47,7 @@ class AdoptionFeature(Feature):
         from haop.adoption import passwords, service
 
         passwords.follow(cluster, may_set=True)
-        with suppress(HaopError):  # a finding names the command
+        with tolerated("the container of the adopted service was not renewed"):
             service.renew(cluster, progress)
 
     def after_join(self, cluster: Cluster, start: Path) -> None:

@@ -196,7 +196,7 @@ def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[F
 def _declared_image(root: Path, lines: Override) -> str | None:
     """The image of the service without haop's lines. Compose is asked only after a change of its files."""
     project, cache = lines.project, root / STATE / _IMAGE_CACHE
-    with suppress(HaopError, OSError, ValueError, KeyError):
+    with suppress(HaopError, OSError, ValueError, KeyError):  # only for a note; Compose reports its broken files
         paths = (*project.files, *(project.env_files or [f"{project.folder}/.env"]))
         version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
         known = json.loads(cache.read_bytes()) if cache.exists() else {}

@@ -120,6 +120,6 @@ def _text_for(project: Project, lines: Override) -> str:
 
 def _has_other_cluster(project: Project, lines: Override) -> bool:
     """Whether the service's container is the endpoint of another cluster."""
-    with suppress(HaopError), connect_client() as docker:
+    with suppress(HaopError), connect_client() as docker:  # an operator's machine needs no Docker
         return bool((found := docker.of_service(lines)) and found["Labels"].get(GUEST) not in {None, project.spec.name})
     return False

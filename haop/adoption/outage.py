@@ -12,6 +12,7 @@ from haop.model.config.spec import node_image
 from haop.operations.outage import Outage
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 
 class AdoptionOutage(Outage):
@@ -35,9 +36,10 @@ class AdoptionOutage(Outage):
             except unless:
                 raise
             except Exception:
-                with suppress(HaopError, OSError):
+                with tolerated("the old container was not put back as it was", HaopError, OSError):
                     if self._is_switched:
-                        proof.admit_clients(self.cluster)
+                        with suppress(HaopError):  # it is stopped, or admits them by itself after a minute
+                            proof.admit_clients(self.cluster)
                     elif not self.cause():
                         self._give_back(self._state)
                 raise

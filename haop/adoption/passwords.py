@@ -28,6 +28,7 @@ from haop.project import ENV
 from haop.project.audit import record
 from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
 from haop.system import state_file
+from haop.system.tolerance import tolerated
 from haop.upgrade import databases
 
 # A password in a URL, or in a connection string of libpq, JDBC or .NET.
@@ -52,7 +53,7 @@ def of_stack(cluster: Cluster) -> list[str]:
         with connect_client() as docker:
             variables += docker.variables(endpoint)
     if state and state.override:
-        with suppress(HaopError, OSError):
+        with tolerated("the passwords in your Compose files are unknown", HaopError, OSError):
             found = application.configuration(state.override.project)
             pairs = (pair for each in found["services"].values() for pair in each.get("environment", {}).items())
             variables += [(name, value.replace("$$", "$")) for name, value in pairs if value]

@@ -164,7 +164,7 @@ def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], 
         found = containers.inspect(node)
         if not found or found["RestartCount"] or not found["State"]["Running"]:
             raise Failed(f"{node} does not start: {_last_lines(containers, containers.id(node))}")
-        with suppress(HaopError):
+        with suppress(HaopError):  # it is starting; the wait reports one that never answers
             containers.execute(node, "pg_isready", "--quiet", "--host", "127.0.0.1")
             return True
         return False

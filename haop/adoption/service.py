@@ -35,7 +35,7 @@ def renew(cluster: Cluster, progress: Progress) -> None:
         ):
             ENDPOINT.stop(cluster)
             application.start(lines.project, lines.service)
-            with suppress(HaopError):
+            with suppress(HaopError):  # the next step reports a Docker that does not answer
                 cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new one
             ENDPOINT.after_up(cluster, progress)
     if not state.is_marked:

@@ -1,7 +1,6 @@
 """`haop backup` and `haop restore-point`: take, list, verify, keep and remove backups."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 
@@ -21,6 +20,7 @@ from haop.postgres.connection import connected
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 _SAME = timedelta(minutes=10)  # spans of two repositories that differ by less
 
@@ -154,7 +154,7 @@ def _verify_wal(service: BackupService, found: Repository) -> list[str]:
             if rest := tuple(each for each in whole.segments if each not in seen):
                 problems += _read_all(service, found, history, _starting_at(found, whole, rest[0][1]), damaged)
             seen |= {*whole.segments}
-    with suppress(HaopError):  # the disk may be full
+    with tolerated("the result for the WAL was not stored for haop status"):  # the disk may be full
         service.run("damaged", *damaged)
     return [*damaged.values(), *dict.fromkeys(problems)]
 

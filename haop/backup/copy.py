@@ -6,7 +6,7 @@ Its `haop.toml` and `.env` never name the repository, the store or a notificatio
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from haop.backup.recovery import Recovery
 from haop.backup.restore import restorable
 from haop.backup.service import BackupService, OffsiteStore
 from haop.cluster import Cluster
-from haop.errors import HaopError, Refused
+from haop.errors import Refused
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, placement, render
@@ -25,6 +25,7 @@ from haop.operations.init import InitOptions
 from haop.project import CONFIG, ENV, rendering
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.tolerance import tolerated
 
 _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in the copy
 
@@ -88,7 +89,7 @@ def _new_project(source: Cluster, folder: Path, options: Options) -> Iterator[Cl
         cluster = placement.for_render(cluster)
         yield cluster
     except BaseException:
-        with suppress(HaopError):
+        with tolerated("services or data of the unfinished copy may be left"):
             down.down(cluster, NO_PROGRESS, volumes=True, report=lambda _: None)
         shutil.rmtree(folder, ignore_errors=True)
         if existed:
@@ -175,7 +176,7 @@ def _from_store(source: Cluster, cluster: Cluster, progress: Progress) -> Iterat
         reader.runtime.start(store.service)
         yield Origin(service, store, progress)
     finally:
-        with suppress(HaopError):
+        with tolerated(f"the fetched backups may be left in {fetched}"):
             reader.runtime.stop(Archive.name)
             store.discard()
         _remove_sidecars(reader)

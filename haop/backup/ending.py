@@ -1,7 +1,5 @@
 """The backups' part of the last steps after the data were replaced. Each function is safe to repeat."""
 
-from contextlib import suppress
-
 from haop.backup import commands, folder
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.service import BackupService, concise_errors, started
@@ -11,6 +9,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.postgres import replication
 from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _START_SECONDS = 30.0
@@ -50,7 +49,7 @@ def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bo
 def begin_offsite_line(cluster: Cluster) -> None:
     """Upload to a new lineage of the store, so that a restore takes that of the cluster's predecessor as ended."""
     # Without the mark `haop status` reports a second writer, and a restore asks for the lineage.
-    with suppress(HaopError), started(cluster, Archive.name):
+    with tolerated("the offsite copy has no new lineage"), started(cluster, Archive.name):
         BackupService.of(cluster).run("restored")
 
 

@@ -174,7 +174,7 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
     if not spec.hosts:
         return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.state)
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(service)]
-    with suppress(HaopError):  # a container may be stopped
+    with suppress(HaopError):  # a stopped container has its own finding
         wanted = {service: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}
         devices = [runtime.containers(name).execute(name, "stat", "-c", "%d", path) for name, path in wanted.items()]
         return len(devices) == 2 and devices[0] == devices[1]

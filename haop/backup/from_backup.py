@@ -23,6 +23,7 @@ from haop.project import locks, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 _LAST_SEGMENTS = 8  # segments to scan for the last commit of a lineage
 _TIMELINE = "timeline-"
@@ -318,7 +319,8 @@ def _services_stopped_on_error(cluster: Cluster) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        with suppress(HaopError), locks.held(cluster.project, "up"):
+        # If the lock is refused, the command that holds it decides about them.
+        with tolerated("the backup services may still run"), suppress(Refused), locks.held(cluster.project, "up"):
             if not cluster.engine.observe().primary:  # another command may have started one during a question
                 stop()
         raise

@@ -1,7 +1,7 @@
 """`haop restore` of the whole cluster, which keeps the current data, and `haop rebuild --from-backup`."""
 
 import shlex
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import TYPE_CHECKING
@@ -24,6 +24,7 @@ from haop.project import guard_hold, relation, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -134,7 +135,8 @@ class ClusterRestore:
                     self._old = restorable(cluster).activate_restored_data(node, primary.name)
                     self._placed = True
                 # The history file has the time at which the copy was ready, but the old data were in use until now.
-                with suppress(HaopError):  # the disk may be full
+                # The disk may be full.
+                with tolerated("the backups have no record of the time that this restore undoes"):
                     since = recovery.choice.commit or recovery.choice.backup.ended
                     for service in BackupService.all_of(cluster):
                         service.run("undone", f"{since.timestamp():.6f}", str(before.timeline))

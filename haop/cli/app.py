@@ -193,6 +193,7 @@ def main() -> None:
     atexit.register(gc.freeze)  # or the collection at exit would scan all modules
     terminal.wrap_standard_error()
     terminal.escape_unencodable()
+    terminal.show_warnings()
     terminal.handle_signals()
     terminal.clear_libpq_environment()
     app(prog_name="haop")

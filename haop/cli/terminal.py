@@ -7,6 +7,7 @@ import logging
 import os
 import signal
 import sys
+from contextlib import suppress
 from typing import IO, TYPE_CHECKING, Any
 
 from haop.cli import json_output
@@ -73,6 +74,13 @@ def wrapped_for(stream: IO[str], text: str, *, hang: int = 2) -> str:
     from haop.model.wrapping import wrap
 
     return wrap(text, width, hang=hang) if (width := screen_width(stream)) else text
+
+
+def show_warnings() -> None:
+    """Print the log's warnings, also with --quiet, unless the process has a log of its own, as with --verbose."""
+    handler = _StandardErrorHandler(logging.WARNING)
+    handler.setFormatter(logging.Formatter("warning: %(message)s"))
+    logging.lastResort = handler
 
 
 def escape_unencodable() -> None:
@@ -180,4 +188,6 @@ class _StandardErrorHandler(logging.Handler):
     """Writes to the current standard error: rich replaces it while it draws."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        sys.stderr.write(escape_controls(self.format(record)) + "\n")
+        with suppress(OSError):  # output to a full disk or a closed pipe must not stop the command
+            if sys.stderr:  # a service manager may have closed it
+                sys.stderr.write(_indent(self.format(record)) + "\n")

@@ -1,6 +1,6 @@
 """An adopted volume may be missing, or its owner may have put other files there, which `adopted.sh` recognises."""
 
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
 
 from haop.cluster import Cluster
@@ -8,6 +8,9 @@ from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.service import State
 from haop.model.status import put_back_error
+from haop.system.tolerance import tolerated
+
+_COUNT_STOP = '[ ! -e "$0" ] || sh "$0" stop'  # a node of an earlier release lacks the script
 
 
 def run(cluster: Cluster, node: str, *arguments: str) -> str:
@@ -37,8 +40,10 @@ def create_missing(cluster: Cluster, *others: str) -> None:
 def count_stop(cluster: Cluster) -> None:
     """Call before the whole cluster stops."""
     for node in cluster.project.spec.application.volumes:
-        with suppress(HaopError):  # it does not run, or has the scripts of an earlier release
-            cluster.runtime.containers(node).execute(node, "sh", "/etc/haop/adopted.sh", "stop")
+        with tolerated(f"haop may not recognise an earlier copy of the volume of {node}"):
+            containers = cluster.runtime.containers(node)
+            if (found := containers.inspect(node)) and found["State"]["Status"] == "running":
+                containers.execute(node, "sh", "-c", _COUNT_STOP, "/etc/haop/adopted.sh")
 
 
 def put_back(cluster: Cluster) -> str | None:

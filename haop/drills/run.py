@@ -32,6 +32,7 @@ from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK, scaled
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ class DrillRun:
             yield record
         except BaseException:
             if (left := intent.read(self.cluster.project)) and not left.fault:  # nothing was broken yet
-                with suppress(HaopError):  # on an error the record stays, for haop drill heal
+                with tolerated("the drill was not cleaned up (haop drill heal does that)"):
                     feature.withdraw(self.cluster)
             raise
         if self.ledger.redundant_at is not None:

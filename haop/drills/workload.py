@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -21,13 +21,14 @@ from haop.drills import queries
 from haop.drills.ledger import PACE_SECONDS, TRANSACTION_PACE_SECONDS, Ledger, Log, Outcome, lists_of
 from haop.endpoint import running
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
-from haop.errors import HaopError, Refused
+from haop.errors import Refused
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, open_connection, reason
 from haop.project import actor
 from haop.system import waiting
+from haop.system.tolerance import tolerated
 
 _CONNECT_SECONDS = 1.0
 
@@ -101,7 +102,7 @@ def _over_hosts(cluster: Cluster, target: str, *, loses_host: bool) -> Route | N
     if not (spec.endpoint and found) or (loses_host and found[1] == spec.host_of(target)):
         return None
     endpoint, machine = found
-    with suppress(HaopError):
+    with tolerated("the drill cannot use the endpoint"):
         if not endpoint.place:
             return Route(*(ssh.local_end(spec.hosts.host(machine), Endpoint(LOOPBACK, n)) for n in spec.endpoint.ports))
         address = Endpoint(running.guests(cluster).address(machine), INNER_PORT)

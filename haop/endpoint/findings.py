@@ -8,7 +8,7 @@ from haop.cluster import Cluster
 from haop.endpoint import network, running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.running import Running
-from haop.errors import HaopError
+from haop.errors import HaopError, HostUnreachable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME
 from haop.model.finding import Finding, Severity
 from haop.model.service import Endpoint
@@ -16,6 +16,7 @@ from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
 from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.tolerance import tolerated
 
 RESTART = "guard restart"  # in the audit trail
 _RECENT = timedelta(minutes=15)
@@ -36,7 +37,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if not any(endpoint.place for endpoint in endpoints) and (places := running.stopped_guests(cluster)):
         yield _stopped(cluster, places)
     for standby in status.standbys:
-        with suppress(HaopError):  # its host may have stopped answering
+        with tolerated(f"the log of {standby.name} was not searched for refused writes"), suppress(HostUnreachable):
             yield from _writes_to(cluster, standby.name)
 
 
@@ -99,6 +100,7 @@ def _serves_application(cluster: Cluster) -> bool:
     endpoint = cluster.project.spec.endpoint
     if cluster.project.spec.hosts or not (endpoint and endpoint.port and endpoint.listen in {LOOPBACK, EVERY_ADDRESS}):
         return False
+    # `problem` then finds the reason.
     with suppress(HaopError), connected(Endpoint(LOOPBACK, endpoint.port), cluster.accounts.application) as session:
         return session.execute("SELECT pg_catalog.pg_is_in_recovery()").fetchone() == (False,)
     return False
@@ -108,7 +110,7 @@ def _is_outdated(cluster: Cluster, endpoint: Running) -> bool:
     """Whether the endpoint's container, which haop does not create, has old settings or an old script."""
     service = cluster.sidecar(PrimaryEndpoint.name)
     wanted = " ".join(service.environment.get(name, "") for name in ("HAOP_SCRIPT", "HAOP_ALLOW", "HAOP_CA_UNTIL"))
-    with suppress(HaopError):
+    with suppress(HaopError):  # only for a note; `problem` reports an endpoint that does not answer
         return endpoint.run("settings").split() != wanted.split()
     return False
 
@@ -117,7 +119,7 @@ def _last_restart(cluster: Cluster, endpoint: Running) -> datetime | None:
     """The time of the latest recent restart: by the endpoint's own script, by the guard, or over hosts by Docker."""
     name, since = endpoint.name, SYSTEM_CLOCK.now() - _RECENT
     if cluster.project.spec.hosts:
-        with suppress(HaopError, ValueError):  # it prints nothing if it has not died
+        with suppress(HaopError, ValueError):  # it prints nothing if it has not died; else as above
             if (ago := timedelta(seconds=int(endpoint.run("died")))) < _RECENT:
                 return SYSTEM_CLOCK.now() - ago
         return None

@@ -21,6 +21,7 @@ from haop.model.service import Endpoint
 from haop.project import CONFIG, ENV, Project, load, moved
 from haop.system import state_file
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -62,7 +63,7 @@ def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
 
 def join(cluster: Cluster) -> None:
     """Start them, or replace those that are outdated. An operator's machine has no application, and gets none."""
-    if _has_the_names(cluster) and (_is_host(cluster) or _file(cluster).exists()):
+    if _network(cluster) and (_is_host(cluster) or _file(cluster).exists()) and _has_the_names(cluster):
         _remove_predecessor(cluster)
         _compose(cluster, "up", "--detach", "--remove-orphans")
 
@@ -119,7 +120,7 @@ def _has_the_names(cluster: Cluster) -> bool:
         return False
     from haop.docker.containers import Containers
 
-    with suppress(HaopError):
+    with tolerated(f"the endpoint on the network {name} was not started"):
         return not ((found := Containers(name, None).inspect(PrimaryEndpoint.name)) and found["State"]["Running"])
     return False
 

@@ -1,5 +1,6 @@
 """`haop follow --stop`: end the relation, from either machine."""
 
+import logging
 from contextlib import suppress
 from dataclasses import asdict, replace
 
@@ -17,6 +18,8 @@ from haop.project.audit import audited
 from haop.project.relation import Relation, Report, Stage
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
+
+_LOG = logging.getLogger(__name__)
 
 
 def question(own: Relation) -> str:
@@ -58,7 +61,9 @@ def remove(cluster: Cluster) -> None:
 def after_deletion(project: Project) -> None:
     """The source must not keep WAL for a follower that is gone, and a follower must not take its source for lost."""
     if own := relation.read(project.records):
-        _tell(project, own)
+        is_told = _tell(project, own)
+        if not is_told and own.stage is Stage.FOLLOWER and own.peer_certificate:
+            _LOG.warning("%s was not reached, and may keep WAL for this follower; there: haop follow --stop", own.peer)
     _forget(load(project.root))
 
 
@@ -69,7 +74,7 @@ def _forget(project: Project) -> None:
 
 def _tell(project: Project, own: Relation) -> bool:
     link, report = link_of(project.spec), Report(stage=own.stage, term=own.term, is_ended=True)
-    with suppress(HaopError):
+    with suppress(HaopError):  # the callers report it; a source may not know its follower's address
         channel.ask(
             project.records, link.peer if link else None, {"ask": "exchange", "report": asdict(report), "files": None}
         )

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
@@ -21,6 +21,7 @@ from haop.project import CONFIG, relation
 from haop.project.relation import Stage
 from haop.project.replacement import Replacement, Task
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 _HOLD_SECONDS = 5
 _DISCONNECT = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = %s"
@@ -105,7 +106,10 @@ class FollowFeature(Feature):
             if event == "stopping" and cluster.project.spec.has_link:
                 from haop.follow.link import HOLD
 
-                with suppress(HaopError, OSError), cluster.connected(node) as session:
+                with (
+                    tolerated(f"the stop of {node} may wait for the follower", HaopError, OSError),
+                    cluster.connected(node) as session,
+                ):
                     (path := cluster.project.records / HOLD).touch()
                     os.utime(path, (time.time(), time.time() + _HOLD_SECONDS))
                     session.execute(_DISCONNECT, [FOLLOWER])

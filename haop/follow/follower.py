@@ -11,7 +11,7 @@ from haop.cluster.feature import features
 from haop.docker import helpers
 from haop.engines import primary_setup
 from haop.engines.base import Following
-from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.follow import configuration, findings
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.spec import node_image
@@ -22,6 +22,7 @@ from haop.project import Project, applied, load, relation
 from haop.project.audit import audited
 from haop.project.relation import Contact
 from haop.system.progress import Progress, Work
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _STREAMING_SECONDS = 30.0
@@ -150,7 +151,7 @@ def _is_settled(contact: Contact) -> bool:
 
 
 def _needs_restart(cluster: Cluster) -> bool:
-    with suppress(HaopError):
+    with tolerated("changed settings may not be in effect"), suppress(ConnectionFailed):
         return bool(cluster.engine.pending())
     return False
 

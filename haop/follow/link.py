@@ -25,6 +25,7 @@ from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.service import Endpoint
 from haop.project import relation
 from haop.project.relation import Relation, Stage
+from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger("haop.follow")
 GUARD_SOCKET = f"{relation.FOLDER}/guard"
@@ -74,14 +75,14 @@ class Link:
 
     async def _tell_role(self, reader: _Reader, writer: _Writer) -> None:
         """Answers a login with an error, in PostgreSQL's protocol: the nodes' image may have only psql."""
-        with closing(writer), suppress(OSError, HaopError):
+        with closing(writer), suppress(OSError), tolerated("a node was not given its role"):
             await asyncio.wait_for(reader.read(_CHUNK), channel.CONNECT_SECONDS)
             fields = f"SFATAL\0C08004\0Mhaop: role {self._exchange.role}\0\0".encode()
             writer.write(b"E" + struct.pack("!I", len(fields) + 4) + fields)
             await writer.drain()
 
     async def _to_source(self, reader: _Reader, writer: _Writer) -> None:
-        with closing(writer), suppress(OSError, HaopError):
+        with closing(writer), suppress(OSError), tolerated("a session was not passed to the source"):
             if not self._peer or self._exchange.own().stage is not Stage.FOLLOWER:
                 return
             tls = channel.tls(self._records, self._certificate, is_server=False)

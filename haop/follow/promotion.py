@@ -25,6 +25,7 @@ from haop.project import Project, applied, intent, load, losses, relation, repla
 from haop.project.audit import audited
 from haop.project.relation import Contact, Relation, Stage
 from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.tolerance import tolerated
 
 COMMAND = "promote"
 _CHECK_SECONDS, _STOP_SECONDS = 20.0, 3600.0
@@ -247,7 +248,7 @@ def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     # Only a follower's contact has the time of its last commit, and a source that answers may still send later ones.
     contact = relation.contact(project.records) if chosen.way is Way.ALONE else None
     if chosen.way in {Way.PLANNED, Way.FENCING}:
-        with suppress(HaopError):  # `up` reports it; before, so that it adds nothing to the outage
+        with suppress(HaopError):  # it is tried again below; before, so that it adds nothing to the outage
             service.start(cluster, progress)
         is_lossless = _stop_source(cluster, chosen, progress)
         _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=is_lossless)
@@ -259,7 +260,7 @@ def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
         if cluster.runtime.state(LINK).state is not State.RUNNING:  # the node asks it for its role
             cluster.runtime.start(cluster.sidecar(LINK))
         engine.promote_follower(is_lossless=own.is_lossless)
-    with suppress(HaopError):
+    with tolerated("the adopted service was not started"):
         service.start(cluster, progress)
     if own.awaits_divergence and (primary := cluster.engine.observe().primary):
         fork = primary.server.forks[-1] if primary.server.forks else None
@@ -302,7 +303,7 @@ def _has_last_record(cluster: Cluster, ended: Mapping[str, Any], *, wait: bool) 
     server, last = standbys[0].server, Lsn.parse(ended["last"])
     if (server.system_identifier, server.timeline) != (ended["system"], ended["timeline"]):
         return False
-    with suppress(HaopError):
+    with suppress(HaopError):  # the caller reports that commits may be missing
         if wait or server.wal_end > last:
             follower.engine_of(cluster).await_final_record(last)
             return True

@@ -33,6 +33,7 @@ from haop.project.record_file import converted
 from haop.project.relation import Relation, Stage
 from haop.runtimes.compose import applied_volume, bundle, preflight
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _DISK_FACTOR, _DISK_BYTES = 1.1, 2**28  # the data, and room for WAL
@@ -131,7 +132,10 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
             config_file.write(cluster.project, text)
         assessment = follower.turn_around(Cluster.of(load(root)), progress)
         if (state := Record.read(root)) and state.override:
-            with progress.step(f"create the service {state.override.service}"), suppress(HaopError):
+            with (
+                tolerated("a promotion may fail to start the adopted service"),
+                progress.step(f"create the service {state.override.service}"),
+            ):
                 application.create(state.override.project, state.override.service)  # a promotion starts it
     return Cluster.of(load(root)), assessment
 
@@ -162,7 +166,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
         if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")
         return False
-    with suppress(HaopError, ValueError):
+    with tolerated(f"the cluster in {root} could not be examined", HaopError, ValueError):
         name = files.specification((root / CONFIG).read_text(encoding="utf-8")).name
         one_shot = Containers(name, None).inspect(bundle.APPLY)
         is_elsewhere = one_shot and preflight.origin_of(one_shot) != str(root)

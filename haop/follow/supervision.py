@@ -22,6 +22,7 @@ from haop.project import guard_hold, locks, relation, unfinished
 from haop.project.audit import audited, record
 from haop.project.relation import Divergence, Relation, Stage
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.unreplicated.findings import for_switchover
 from haop.unreplicated.survey import survey
 
@@ -179,9 +180,9 @@ def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[
         outcome.detail = f"stopped for haop promote on {before.peer}"
         former = relation.update(project.records, yielded).former_primary
         if primary:
-            with suppress(HaopError), cluster.connected(primary.name) as session:  # the shutdown would wait for them
+            with tolerated("the shutdown may wait for logical receivers"), cluster.connected(primary.name) as session:
                 session.execute(f"SELECT pg_terminate_backend(active_pid) {_LOGICAL_SLOTS}")
-            with suppress(HaopError):  # the control file says how it has ended
+            with tolerated(f"{primary.name} may not have shut down cleanly"):  # the control file decides
                 cluster.engine.stop(primary.name)
         # Writes wait for the answer, so the standbys are fenced after it; only this guard could promote one.
         for node in [primary] if primary else project.spec.nodes:

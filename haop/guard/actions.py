@@ -172,8 +172,11 @@ class Actions:
         node = self._operations.reinstate()
         loss = "nothing, unless the WAL of the old primary is damaged"
         kept = self._cluster.engine.save_discarded_wal()  # stores the loss, if the node recovered without some WAL
-        with suppress(HaopError, OSError):
+        try:
             known = [each.extent for each in losses.read(self._cluster.project) if each.node == node]
+        except (HaopError, OSError) as error:
+            loss = f"unknown: {describe_error(error)}"
+        else:
             loss = "; ".join(known) or (loss if kept else f"nothing; {node} has recovered its own WAL")
         if kept:
             self._record("guard kept WAL", "done", node, kept, started_at)

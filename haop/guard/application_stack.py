@@ -132,7 +132,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
 def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:
     """Whether a running standby has flushed the shutdown checkpoint of the stopped primary."""
     assert cluster.runtime.data
-    with suppress(HaopError), cluster.connected(standby) as connection:
+    with suppress(HaopError), cluster.connected(standby) as connection:  # the caller reports an incomplete volume
         found = control.parse(cluster.runtime.data.read(primary, control.PATH) or b"")
         return found.clean and wait_until(
             lambda: replication.received(connection, found.checkpoint),
@@ -173,7 +173,7 @@ def _is_primary(cluster: Cluster, name: str) -> bool:
 
 
 def _tell(cluster: Cluster, *arguments: str) -> None:
-    with suppress(HaopError):  # its container may have been killed meanwhile
+    with suppress(HaopError):  # it was killed meanwhile, or logs that the guard does not answer
         cluster.runtime.containers(_ENDPOINT).inspect(_ENDPOINT)  # Compose may have created another one
         cluster.runtime.run_script(cluster.sidecar(_ENDPOINT), *arguments)
 

@@ -14,7 +14,7 @@ from haop.agent import docker_socket
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import Feature, features
 from haop.endpoint.feature import EndpointSupervisor
-from haop.errors import HaopError
+from haop.errors import HaopError, NoPrimary
 from haop.guard import application_stack, failed_services, own_container, process
 from haop.guard.actions import Actions
 from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of, suspects
@@ -46,6 +46,7 @@ from haop.model.status import NoAnswer
 from haop.project import CONFIG, applied, claims, guard_exit, guard_hold, intent, locks, records_of
 from haop.system import programs
 from haop.system.clock import scaled
+from haop.system.tolerance import tolerated
 from haop.unreplicated import statistics
 
 _LOG = logging.getLogger(__name__)
@@ -148,7 +149,7 @@ class Guard:
     def _follow_passwords(self, until: threading.Event) -> None:
         while not until.wait(_PASSWORD_SECONDS):
             for feature in features() if self._cluster.accounts.held_passwords else ():
-                with suppress(HaopError):  # there may be no primary for a moment
+                with tolerated("new passwords of .env were not set"), suppress(NoPrimary):
                     feature.follow_passwords(self._cluster)
 
     def _restore_statistics(self, until: threading.Event) -> None:
@@ -158,7 +159,7 @@ class Guard:
             # Not in the timeline's first round: the clients' return and the old primary's rewind need the machine.
             before, seen = seen, self._position.timeline if self._position else seen
             if seen == before != done and not self._view.busy:
-                with suppress(HaopError):  # the next round tries again
+                with tolerated("the tables are not analysed yet"):  # the next round tries again
                     if primary := self._cluster.engine.observe().primary:
                         statistics.restore(primary, self._cluster.accounts, _ANALYSE_SECONDS)
                         done = primary.server.timeline

@@ -18,6 +18,7 @@ from haop.guard.observations import View
 from haop.model.service import Request, State
 from haop.project import claims, guard_hold
 from haop.system.clock import scaled
+from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)
 _OTHER_REQUESTS_SECONDS = 0.4  # after the request to one node, for those to the others
@@ -88,7 +89,7 @@ class Stops:
 
     def _has_shut_down(self, name: str) -> bool:
         """A server that is killed leaves its lock file."""
-        with suppress(HaopError):  # nothing here may prevent a failover
+        with suppress(HaopError):  # it then counts as a crash, which the failover reports
             data = self._cluster.runtime.data
             return data is not None and not data.has_file(name, PurePosixPath("postmaster.pid"))
         return False
@@ -104,7 +105,7 @@ class Stops:
             return False
         if (now := time.monotonic()) - self._checked_at > _CHECK_SECONDS:
             self._checked_at = now
-            with suppress(HaopError), guard_hold.guard_may_act(self._cluster.project) as allowed:
+            with tolerated("the guard stays paused"), guard_hold.guard_may_act(self._cluster.project) as allowed:
                 if allowed and self._have_started(now):
                     _LOG.info("the nodes were started again: the guard watches")
                     self._is_unrecorded = False

@@ -94,7 +94,7 @@ class LogicalFeature(Feature):
     def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterator[Finding]:
         """Also without the key in haop.toml: `wal_level` may come from ALTER SYSTEM."""
         spec = cluster.project.spec
-        with suppress(HaopError), cluster.connected(switch.old) as session:  # spares two logins
+        with suppress(HaopError), cluster.connected(switch.old) as session:  # only a shortcut, which spares two logins
             if not session.execute("SELECT FROM pg_replication_slots WHERE slot_type = 'logical'").rowcount:
                 return
         with keeper(cluster) as slots:

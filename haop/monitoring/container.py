@@ -109,7 +109,7 @@ def _await_start(view: program.View) -> None:
     """`haop up` starts this container before the nodes and the guard: that is no outage, unless it lasts."""
 
     def has_started() -> bool:
-        with suppress(HaopError, OSError):
+        with suppress(HaopError, OSError):  # only ends a wait; afterwards the alerts report it
             return view.observation().primary is not None or isinstance(view, _Guard)  # the guard starts last
         return False
 

@@ -20,7 +20,7 @@ def notifier(cluster: Cluster) -> str | None:
 
 def state(cluster: Cluster) -> Any:
     """Empty if it cannot be read."""
-    with suppress(HaopError, OSError, ValueError):
+    with suppress(HaopError, OSError, ValueError):  # `haop doctor` reports a notifier without a state
         if name := notifier(cluster):
             return json.loads(
                 cluster.runtime.run_script(

@@ -5,7 +5,7 @@ whose last WAL record the new one must have, until the new one is promoted. The 
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
 from haop.adoption import hand_over as service
@@ -27,6 +27,7 @@ from haop.project.audit import audited
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 
 def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None]) -> status.Assessment:
@@ -134,7 +135,7 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
     departure = moved.departure(old.project) or (moved.departure(new.project) if new else None)
     assert departure, "one has moved to the other"
     if new:
-        with suppress(HaopError) if assume_fenced else nullcontext():
+        with tolerated(f"the cluster in {new.project.root} was not fenced") if assume_fenced else nullcontext():
             _engine(new).seal()
         services.stop(new)
         services.begin_offsite_line(new, old)

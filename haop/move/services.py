@@ -1,7 +1,7 @@
 """Backups, the offsite copy, alerts and the pooler during a move: only the cluster that accepts writes runs them."""
 
 from collections.abc import Iterator, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 
 from haop.backup import ending
 from haop.backup.config import Archive, Offsite, archives
@@ -19,6 +19,7 @@ from haop.pooler.config import poolers
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 # The findings of a repository that the move has just begun. They do not make a completed move look failed.
 NEW_REPOSITORY_FINDINGS = ("backup-none", "backup-disk")
@@ -140,6 +141,7 @@ def stop(cluster: Cluster) -> None:
         name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING and not sidecar.guest_of
     ]
     for name in (*reversed(sidecars), *(f"{TUNNEL}{host}" for host in spec.tunnel_hosts)):
-        with suppress(HaopError):  # a broken host must not keep the other cluster from starting
+        # A broken host must not keep the other cluster from starting.
+        with tolerated(f"{name} of the cluster in {cluster.project.root} may still run"):
             if cluster.runtime.state(name).state is State.RUNNING:
                 cluster.runtime.stop(name)

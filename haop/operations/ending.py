@@ -16,6 +16,7 @@ from haop.operations import declared, restart, status
 from haop.project import replacement
 from haop.project.replacement import Failure, Replacement, Task
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 _DISABLED = "SELECT DISTINCT subname::text FROM pg_subscription WHERE NOT subenabled ORDER BY 1"
 
@@ -68,7 +69,7 @@ def _refused_writes(cluster: Cluster, progress: Progress) -> list[Finding]:
     with progress.step("write through each route of clients"):
         failed = [*routes.failures(cluster, _routes(cluster))]
     if unfit := [each.node for each in failed if each.node and _may_be_unfit(cluster, each.node)]:
-        with suppress(HaopError):  # the finding stays
+        with tolerated(f"{', '.join(unfit)} could not be restarted"):
             restart.sidecars(cluster, unfit, progress)
         return [*routes.failures(cluster, _routes(cluster))]
     return failed
@@ -124,5 +125,5 @@ def _routes(cluster: Cluster) -> Iterable[routes.Route]:
     )
     yield routes.Route(address=primary.endpoint, failure=failure)
     for feature in features():
-        with suppress(HaopError):  # the status reports a runtime that does not answer
+        with tolerated(f"no write was tried through the {feature.name}"):
             yield from feature.routes(cluster)

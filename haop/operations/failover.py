@@ -1,7 +1,6 @@
 """`haop failover`: fence a failed primary, then promote the most advanced standby."""
 
 from collections.abc import Collection
-from contextlib import suppress
 
 from haop.cluster import Cluster, orphans
 from haop.cluster.feature import features
@@ -13,6 +12,7 @@ from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS
+from haop.system.tolerance import tolerated
 
 _FOLLOW_SECONDS = 60.0
 
@@ -76,5 +76,6 @@ def _await_standbys(cluster: Cluster, except_for: set[str], note: EventCallback)
             note(f"is not streaming: {error.message}", name)
         else:
             note(f"is not streaming yet: {replay_hold}" if replay_hold else "is streaming", name)
-    with suppress(HaopError):  # a primary without standbys must stop waiting for the lost ones
+    # A primary without standbys must stop waiting for the lost ones.
+    with tolerated("commits may still wait for a lost standby"):
         cluster.engine.await_streaming(frozenset(), _FOLLOW_SECONDS)

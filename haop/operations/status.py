@@ -120,7 +120,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         more = _findings({f"the {each.name} feature": partial(each.findings, cluster, status) for each in hooks})
         findings += (*answers.result(), *more)
     for each in hooks:
-        with suppress(HaopError, OSError):
+        with suppress(HaopError, OSError):  # every finding then stays as it is
             findings = tuple(each.revise(cluster, status, findings))
     if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
         findings = tuple(finding for finding in findings if finding.code != "no-primary")

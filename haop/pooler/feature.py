@@ -23,6 +23,7 @@ from haop.postgres import roles
 from haop.postgres.connection import Login, Unanswered, connected, query
 from haop.runtimes.base import Runtime
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
@@ -105,7 +106,7 @@ class PoolerFeature(Feature):
             yield on_event
         except BaseException:  # resume the clients on whichever node is the primary
             for pooled in found:
-                with suppress(HaopError):
+                with tolerated(f"the clients of {pooled.service.name} may still be paused"):
                     pooled.resume()
             raise
 
@@ -194,8 +195,9 @@ def pools(cluster: Cluster) -> tuple[Mapping[str, str], ...]:
     rows: list[Mapping[str, str]] = []
     with suppress(HaopError):  # reported by a finding
         for pooled in RunningPooler.of(cluster):
-            table = csv.DictReader(pooled.runtime.run_script(pooled.service, "pools").splitlines(keepends=True))
-            rows += [{**row, "pooler": pooled.service.name} for row in table if row["database"] != "pgbouncer"]
+            with suppress(HaopError):  # the same; the other poolers still count
+                table = csv.DictReader(pooled.runtime.run_script(pooled.service, "pools").splitlines(keepends=True))
+                rows += [{**row, "pooler": pooled.service.name} for row in table if row["database"] != "pgbouncer"]
     return tuple(rows)
 
 

@@ -159,7 +159,7 @@ class _Deadline:
     def _advanced(self, progress: WorkProbe) -> list[Work]:
         """The work that has come further than ever: a task that fails and begins again makes no progress."""
         advanced = []
-        with suppress(HaopError, OSError):
+        with suppress(HaopError, OSError):  # it counts as no progress, so the wait reports its timeout
             for work in progress():
                 if work.done > self._best.setdefault((work.task, work.part), work.done):
                     self._best[work.task, work.part] = work.done

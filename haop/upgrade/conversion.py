@@ -2,13 +2,13 @@
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from haop.cluster import Cluster
-from haop.errors import HaopError
 from haop.model import settings as session
 from haop.postgres.connection import query
+from haop.system.tolerance import tolerated
 from haop.upgrade import jobs
 from haop.upgrade.databases import Offer, Source
 from haop.upgrade.record import Programs
@@ -55,7 +55,7 @@ class Conversion:
 
     def discard(self) -> None:
         """Delete the clone and what was made of it; the next upgrade does so, if this fails."""
-        with suppress(HaopError):
+        with tolerated(f"the upgrade's clone may still take space on {self.node}"):
             jobs.run(self.old, self.node, "discard")
 
     def _started(

@@ -6,7 +6,7 @@ node's data; the old data of all nodes are set aside. `record.py` has the phases
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
@@ -23,6 +23,7 @@ from haop.project import Project, guard_hold, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, databases, jobs, record, rehearsal
 from haop.upgrade.conversion import CLONE, Conversion
@@ -222,13 +223,13 @@ def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
     """Everything after the new primary's start. Only the standbys and the guard must succeed."""
     replacement.begin(new.project, "upgrade", is_other_cluster=True, statistics=True)
     if begun.phase is Phase.STARTING:
-        with suppress(HaopError):  # then the way back cannot count what it loses
+        with tolerated("a way back cannot count the writes that it loses"):
             begun = replace(begun, counters=databases.counters(new))
         record.write(new.project, begun, Phase.SERVING)
         # The clones may take hours, in which the planner would have to guess.
-        with suppress(HaopError), progress.step("make rough statistics") as say:
+        with tolerated("the planner has no statistics yet"), progress.step("make rough statistics") as say:
             databases.analyse(new, say, rough=True)
-    with suppress(HaopError):  # the next upgrade deletes it, too
+    with tolerated(f"the upgrade's clone may still take space on {begun.primary}"):  # the next upgrade deletes it, too
         jobs.run(new, begun.primary, "discard")
     return complete(new, progress)
 

@@ -159,7 +159,7 @@ def renewed(conversion: Conversion, progress: Progress) -> Conversion:
 
 
 def _is_whole(cluster: Cluster) -> bool:
-    with suppress(HaopError):
+    with suppress(HaopError):  # after the wait, `whole_primary` raises it again
         return bool(whole_primary(cluster))
     return False
 

@@ -233,7 +233,7 @@ class EndpointKilled(Drill):
         if stage.cluster.project.spec.hosts:
             endpoint = _of_clients(stage)
             stage.mark_fault_start()
-            with suppress(HaopError):  # that command is killed, too
+            with suppress(HaopError):  # that command is killed, too; `evidence` notices a fault without effect
                 endpoint.run("crash")
             return
         stage.fault_resources.enter_context(guard_hold.hold(stage.cluster.project, "drill"))

@@ -30,6 +30,6 @@ def start(nodes: PatroniNodes, seconds: float) -> None:
 
 
 def _can_resume(nodes: PatroniNodes, watcher: str) -> bool:
-    with suppress(HaopError):
+    with suppress(HaopError):  # one watcher is enough; without any the pause is refused
         return nodes.runtime.state(watcher).state is State.RUNNING and nodes.hosts.has_current_code(watcher)
     return False

@@ -20,7 +20,7 @@ def once(nodes: PatroniNodes, *, accept_loss: bool) -> Iterator[None]:
     yield
     if accept_loss and (primary := nodes.observe().primary) and primary.server.forks:
         fork = primary.server.forks[-1]
-        with suppress(HaopError):
+        with suppress(HaopError):  # the loss stays reported, at worst twice
             if any(each.end is None and each.timeline == fork.timeline for each in losses.refresh(nodes.project)):
                 shared_losses.cover(nodes.project, fork)
 

@@ -39,7 +39,7 @@ def stop_node(nodes: PatroniNodes, name: str) -> None:
 def allow_promotion(nodes: PatroniNodes) -> None:
     """Reload nodes that an interrupted `haop down` left tagged `nofailover`; `haop up` has restored their files."""
     for node in nodes.spec.nodes:
-        with suppress(HaopError):
+        with suppress(HaopError):  # a tag that stays is the finding standby-nofailover
             if nodes.runtime.state(node.name).state is State.RUNNING and _is_forbidden(nodes, node.name):
                 nodes.request(node.name, "/reload")
                 _await_removal(nodes, node.name)

@@ -151,7 +151,8 @@ def _missing_data(last_leader: LastLeader | None, silent: Collection[str], remov
 
 def record_loss(nodes: PatroniNodes, name: str, history: History, verdict: Verdict) -> None:
     """Report that a node becomes the primary although it may lack acknowledged writes."""
-    with suppress(HaopError, OSError):  # a failover without a majority goes on with an election
+    # It may be known: a failover without a majority goes on with an election.
+    with suppress(HaopError, OSError):  # the loss is then added, at worst twice
         if any(
             (loss.timeline, loss.begin) == (history.timeline, history.end.position)
             for loss in losses.read(nodes.project)

@@ -14,6 +14,7 @@ from haop.model.lsn import Lsn
 from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promote, most_advanced, standby_copies
 from haop.model.server import Role
 from haop.model.status import ClusterStatus, Unreachable
+from haop.system.tolerance import tolerated
 
 _ALL_WAL = Lsn(2**64 - 1)  # a primary's own disk has all WAL of its timeline
 
@@ -88,7 +89,7 @@ def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]
 
 def history_on_disk(members: Members, name: str) -> History:
     """The timeline of a stopped node, up to its first position; timeline 0 if its data are unreadable."""
-    with suppress(HaopError, OSError):
+    with suppress(HaopError, OSError):  # `describe` shows timeline 0 as unusable data
         return salvage.history_on_disk(members.data, name, members.promotions.timeline)
     return History(0, Lsn(0))
 
@@ -113,7 +114,7 @@ def describe(members: Members, status: ClusterStatus) -> dict[str, str]:
 def is_archive_ahead(members: Members, history: History) -> bool:
     """Whether the archive has WAL of the last promotion, which that history does not have."""
     last = members.promotions.timeline
-    with suppress(HaopError, OSError):
+    with tolerated("the archive was not searched for newer WAL", HaopError, OSError):
         if members.archive and history.timeline < last:
             return members.archive.has_file("", PurePosixPath(f"{last:08X}.history"))
     return False

@@ -25,6 +25,7 @@ from haop.postgres.connection import BoundedConnection
 from haop.project import losses
 from haop.project.audit import record
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 # Replaying this much takes longer than salvaging a quarter of it.
 LARGE_BACKLOG_BYTES = 256 * 2**20
@@ -223,7 +224,7 @@ class Failover:
             highest = members.promotions.highest_timeline(status)
             found = (salvaged := self._read_last_primary(standby, status, planned, highest, replay=True),)
             if not salvaged.complete and members.archive:
-                with suppress(HaopError):
+                with tolerated(f"salvaged WAL files of {name} may hide those of the archive"):
                     members.data.unshare_files(name)  # it may have a damaged file of the same name
                 found = (salvaged, self._salvage_archive(standby, members.archive, name, highest))
         except BaseException:

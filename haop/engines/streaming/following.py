@@ -160,7 +160,7 @@ def seems_to_need_lost_wal(members: Members, name: str, primary: str, timeline: 
 
     Only certain if it stays true for a while: the primary may not have flushed that WAL yet.
     """
-    with suppress(HaopError, OSError):
+    with suppress(HaopError, OSError):  # the next call tries again; a standby that stays down is a finding
         control_file, path = _control_file(members, name), _WAL / f"{timeline:08X}.history"
         is_earlier = control_file.needed_timeline < timeline
         history = (members.data.read(primary, path) or b"").decode(errors="replace") if is_earlier else ""

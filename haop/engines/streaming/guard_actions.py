@@ -53,7 +53,7 @@ class StreamingGuardOperations:
         if not candidate:
             members.sessions.release(endpoint)
             return
-        with suppress(HaopError):
+        with suppress(HaopError):  # only saves time; the probes report a node that does not answer
             members.sessions.prepare(endpoint, members.accounts.admin, _warm_up)
 
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> DiskState:

@@ -38,6 +38,7 @@ from haop.postgres.settings import with_endpoint
 from haop.project import Project, Secrets, applied, claims
 from haop.runtimes.base import STOP_SECONDS, Data, Runtime
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _STANDBY_SIGNAL, _VERSION = PurePosixPath("standby.signal"), PurePosixPath("PG_VERSION")
@@ -172,7 +173,7 @@ class Members(Nodes):
             self._end_recovery(connection, name, note)
         note("promoted", name)
         self.promotions.settle(name)
-        with suppress(HaopError):  # unconfirmed until the archive has confirmed WAL of this primary
+        with tolerated("the archive was not recorded as unconfirmed"):  # until it has confirmed WAL of this primary
             unconfirmed_standbys.add(self.project, [ARCHIVE] if archived else [])
         try:
             with self.connected(name) as another:

@@ -58,7 +58,7 @@ def require_last_if_primary(members: Members, name: str) -> None:
     """Like `require_last`, before any start without a primary. Restored data replace the history on purpose."""
     if members.promotions.last_primaries <= {name} or not members.may_be_primary(name) or members.data.replacing(name):
         return
-    with suppress(HaopError):
+    with suppress(HaopError):  # unreadable data count as a primary's, which `require_last` refuses
         if control.parse(members.data.read(name, control.PATH) or b"").standby:
             return  # it was killed during a promotion by hand, and starts as a standby
     require_last(members, name)

@@ -8,11 +8,12 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from haop.errors import HaopError
+from haop.errors import HaopError, HostUnreachable
 from haop.model.config.hosts import VOTER
 from haop.model.service import LastExit, LogLine, Problem, ServiceState, State
 from haop.postgres import log
 from haop.runtimes.compose import damaged_log
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -148,7 +149,8 @@ def _following(logs: Mapping[str, "Containers"], after: datetime | None) -> Iter
     def read(name: str) -> None:
         since, last = after, 0
         while True:  # the stream ends when the container stops, and the container may restart
-            with suppress(HaopError):  # the container was removed
+            # Other errors mean that the container was removed.
+            with suppress(HaopError), tolerated(f"the log of {name} is interrupted", HostUnreachable):
                 if last < _LINES_AT_FIRST:
                     last, _ = damaged_log.intact_tail(logs[name], name, _LINES_AT_FIRST)
                 for line in logs[name].log(name, since, follow=True, last=last):

@@ -246,7 +246,7 @@ class ComposeRuntime(Runtime):
         return f"{self._spec.name}_{name}"
 
     def prepare_create(self) -> None:
-        with suppress(HaopError):
+        with suppress(HaopError):  # only fills a cache; `create` reports the error
             self.stack.compose.hashes()
 
     def address(self, name: str) -> str | None:
@@ -336,7 +336,7 @@ class ComposeRuntime(Runtime):
     def state(self, name: str) -> ServiceState:
         """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
         if is_node(self._spec, name) and self.stack.fence.has_just_exited(name):
-            with suppress(HaopError):  # its container may have been removed since
+            with suppress(HaopError):  # its container may have been removed since; Docker is asked below
                 return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
         if found is None:

@@ -27,7 +27,7 @@ def run_script(containers: "Containers", service: Service, *arguments: str) -> s
         script = f"/etc/haop/{service.script}"
         return containers.execute(service.name, "sh", "-c", _WITH_PID_FILE, pid_file, script, *arguments, user=user)
     except BaseException:
-        with suppress(HaopError):
+        with suppress(HaopError):  # the script has usually ended; its own error follows
             containers.execute(service.name, "sh", "-c", 'kill -- "-$(cat "$0")" && rm "$0"', pid_file, user=user)
         raise
 

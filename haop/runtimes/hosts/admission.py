@@ -7,16 +7,15 @@ import hashlib
 import json
 import platform
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import PurePosixPath
 
-from haop.errors import HaopError
 from haop.model import admission
 from haop.model.admission import Admitted
 from haop.model.authentication import derived_password
 from haop.model.config.sections import layout
 from haop.project import Project
 from haop.runtimes.hosts.stack import FILES, PATRONI, HostStack, on_each, packed
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _RELOAD_SECONDS = 15.0  # two of Patroni's loops, plus a margin
@@ -83,7 +82,7 @@ def _created(project: Project, stack: HostStack) -> list[str]:
 
 def await_rules(project: Project, stack: HostStack, node: str) -> None:
     """After a reload, wait until Patroni has written the node's `pg_hba.conf`; it does that in its next loop."""
-    with suppress(HaopError):  # the container has just exited, or Patroni waits for etcd
+    with tolerated(f"{node} may still use its former pg_hba.conf"):  # Patroni may wait for etcd
         if settings := stack.containers.files.read(node, FILES / PATRONI):
             _await_lines(project, stack, node, json.loads(settings)["postgresql"]["pg_hba"])
 
@@ -93,7 +92,7 @@ def _reload(project: Project, stack: HostStack, node: str, lines: Sequence[str])
     found = stack.containers.inspect(node)
     if not found or found["State"]["Status"] != "running":
         return
-    with suppress(HaopError):  # as above
+    with tolerated(f"{node} may still use its former pg_hba.conf"):
         stack.containers.execute(node, "sh", "-c", "kill -HUP 1")
         _await_lines(project, stack, node, lines)
 

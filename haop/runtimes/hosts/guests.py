@@ -10,13 +10,14 @@ from functools import cached_property, partial
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
-from haop.errors import HaopError
+from haop.errors import HaopError, HostUnreachable
 from haop.model.config.spec import node_image
 from haop.model.service import Service
 from haop.project import Project
 from haop.runtimes.compose.scripts import run_script
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.stack import HostStack, on_each, packed
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -63,7 +64,7 @@ class Guests:
             if container := self._engine(place).inspect(self._name):
                 found[place] = container["State"]["Running"]
 
-        with suppress(HaopError):
+        with tolerated("an endpoint on a host may be overlooked"), suppress(HostUnreachable):
             on_each(self._stacks, lambda stack: look(stack.host.name))
         if self._has_own_volume():
             look(HERE)
@@ -120,7 +121,7 @@ class Guests:
         """Whether this machine is no host, and has been given the service. An operator's machine needs no Docker."""
         from haop.docker import volumes  # noqa: PLC0415 - see above
 
-        with suppress(HaopError):
+        with suppress(HaopError):  # without Docker it has no volume
             is_host = any(ssh.is_this_machine(stack.host) for stack in self._stacks.values())
             return not is_host and volumes.exists(self.local.client, self._spec.application.endpoint_volume)
         return False
