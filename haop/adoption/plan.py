@@ -22,7 +22,7 @@ from haop.model.config.spec import node_image
 from haop.operations import init
 from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
-from haop.project import CONFIG, load, rendering
+from haop.project import CONFIG, env_file, load, rendering
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import NO_PROGRESS, Progress
 
@@ -185,7 +185,7 @@ def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption
 def files(adoption: Adoption) -> dict[str, str]:
     """The files of the new project."""
     rendered = init.with_protection(rendering.project(adoption.spec), adoption.protection)
-    return {**rendered, ".env": rules.with_env_values(rendered[".env"], adoption.environment)}
+    return {**rendered, ".env": env_file.with_values(rendered[".env"], adoption.environment)}
 
 
 def _name(old: OldContainer) -> str:

@@ -1,17 +1,17 @@
 """Follows a rename of the application's folder, or of haop's folder in it."""
 
-import json
 import os
 import re
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from haop.adoption import application, override
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.project import CONFIG, STATE, config_file, guard_hold
+from haop.project import CONFIG, STATE, config_file, guard_hold, toml_text
 from haop.system.progress import Progress
 
 
@@ -72,11 +72,12 @@ def has_default_name(project: ComposeProject) -> bool:
 
 def relocated(text: str, old: ComposeProject, new: ComposeProject, networks: Sequence[str]) -> str:
     """A `haop.toml` with the paths and the networks that the application's project has in another folder."""
-    text = text.replace(_opening(old.folder), _opening(new.folder))
-    for network in networks:
-        successor = re.sub(f"^{old.name}_", f"{new.name}_", network)
-        text = text.replace(f'"{network}"', f'"{successor}"')
-    return text
+    document = _with_moved_paths(toml_text.parse(text), old.folder, new.folder)
+    compose = document.get("compose", {})
+    if written := compose.get("networks"):
+        successors = {network: re.sub(f"^{old.name}_", f"{new.name}_", network) for network in networks}
+        compose["networks"] = [successors.get(network, network) for network in written]
+    return toml_text.with_document(text, document)
 
 
 def _follow_own_folder(root: Path, state: Record) -> None:
@@ -99,9 +100,15 @@ def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
                 containers.remove(name)
 
 
-def _opening(folder: str) -> str:
-    """How a string of TOML begins that is a path in this folder."""
-    return json.dumps(f"{folder}/", ensure_ascii=False)[:-1]
+def _with_moved_paths(value: Any, old: str, new: str) -> Any:
+    """A part of a document, with the new folder in each string that begins as a path in the old one."""
+    if isinstance(value, dict):
+        return {key: _with_moved_paths(each, old, new) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_with_moved_paths(each, old, new) for each in value]
+    if isinstance(value, str) and value.startswith(f"{old}/"):
+        return new + value.removeprefix(old)
+    return value
 
 
 def _copy(lines: Override, root: Path) -> str | None:

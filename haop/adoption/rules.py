@@ -222,22 +222,6 @@ def _haop_roles(server: OldServer, owner: str) -> dict[str, str]:
     return names
 
 
-def with_env_values(text: str, values: Mapping[str, str]) -> str:
-    r"""The text of a `.env`, with new values for some keys; those that it lacks are appended.
-
-    >>> print(with_env_values("A=1\nB=2\n", {"B": "it's", "C": "3"}), end="")
-    A=1
-    B='it\'s'
-    C=3
-    """
-    assignments = {}
-    for key, value in values.items():
-        escaped = value.replace("\\", "\\\\").replace("'", "\\'")
-        assignments[key] = f"{key}={value}\n" if re.fullmatch(r"[A-Za-z0-9_-]+", value) else f"{key}='{escaped}'\n"
-    lines = [assignments.pop(line.partition("=")[0], line) for line in text.splitlines(keepends=True)]
-    return "".join([*lines, *assignments.values()])
-
-
 def _access_remarks(
     server: OldServer, spec: ClusterSpec, database: OldDatabase, known: Collection[str]
 ) -> Iterator[Remark]:

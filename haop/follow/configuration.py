@@ -1,24 +1,18 @@
 """Takes the source's changes of `haop.toml` and `.env` into a follower's files. What differs here on purpose stays."""
 
-import json
-import re
 import stat
-import tomllib
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from typing import Any, TypeAlias
 
-from haop.errors import Refused
 from haop.follow import stored
 from haop.follow.config import TABLE
-from haop.project import CONFIG, ENV, Project, config_file, env_file
+from haop.project import CONFIG, ENV, Project, env_file, toml_text
 from haop.system import state_file
 
 _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself
 
 # The version and the image belong to the data that are here: `haop follow` changes them together.
 _OWN = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("", "nodes")}
-_ARRAY = r"(?ms)^[ \t]*\[\[{}\]\].*?(?=^[ \t]*\[|^[ \t]*$|\Z)"
 
 
 def changes(project: Project) -> list[str]:
@@ -62,43 +56,25 @@ def merged(base: str, own: str, theirs: str) -> str:
     """This machine's `haop.toml`, with what the other one has changed since `base`.
 
     Raises:
-        Refused: names the keys to change by hand.
+        Refused: the text cannot be edited.
     """
-    wanted, keys, text = _wanted(base, own, theirs), _keys(own), own
-    differing = [key for key in keys | wanted if keys.get(key) != wanted.get(key)]
-    for table, key in differing:
-        value = wanted.get((table, key))
-        if not table:
-            blocks = re.findall(pattern := _ARRAY.format(key), theirs)
-            text = "\n".join([re.sub(pattern, "", text), *blocks])
-        elif (table, "") not in wanted:
-            text = config_file.without_table(text, table)
-        elif not key:
-            text = config_file.with_table(text, table, {})
-        else:
-            written = key if re.fullmatch(r"[\w-]+", key) else json.dumps(key)
-            text = config_file.with_key(text, table, written, value)
-    with suppress(tomllib.TOMLDecodeError):
-        if _keys(text) == wanted:
-            return text
-    names = ", ".join(".".join(filter(None, key)) for key in differing)
-    hint = f"copy them by hand from the other machine's {CONFIG}; then: haop up"
-    raise Refused(f"haop cannot change these keys in {CONFIG}: {names}", hint=hint)
+    document: dict[str, Any] = {}
+    for (name, key), value in _wanted(base, own, theirs).items():
+        table = document
+        for part in filter(None, name.split(".")):
+            table = table.setdefault(part, {})
+        if key:
+            table[key] = value
+    return toml_text.with_document(own, document)
 
 
 def merged_variables(base: str, own: str, theirs: str) -> str:
     """Likewise for `.env`."""
-    lines, new = env_file.assignments(own), env_file.assignments(theirs)
-    for key in _changed_variables(base, own, theirs):
-        if key in lines:
-            own = re.sub(f"(?m)^{re.escape(lines[key])}", new.get(key, "").replace("\\", r"\\"), own)
-        else:
-            own = f"{own.removesuffix(chr(10))}\n{new[key]}\n"
-    return own
+    return env_file.with_values_of(own, theirs, _changed_variables(base, own, theirs))
 
 
 def _changed_variables(*texts: str) -> list[str]:
-    base, own, theirs = (env_file.assignments(text.removeprefix("\ufeff")) for text in texts)
+    base, own, theirs = map(env_file.written_values, texts)
     return [key for key in base | theirs if key != "CLUSTER_ID" and base.get(key) == own.get(key) != theirs.get(key)]
 
 
@@ -111,12 +87,13 @@ def _wanted(*texts: str) -> dict[_Key, Any]:
 
     found = {key: each for key in own | theirs if (each := value(key)) is not None}
     kept = {table for table, _ in _OWN} | {table for table, key in found if not key}
+    kept |= {table.rpartition(".")[0] for table in kept}  # one that has only dotted keys is still there
     found = {key: each for key, each in found.items() if key[0] in kept}  # a table that was removed there goes whole
     return {(table, ""): True for table, _ in found if table} | found
 
 
 def _keys(text: str) -> dict[_Key, Any]:
-    return dict(_flattened(tomllib.loads(text.removeprefix("\ufeff")), ""))
+    return dict(_flattened(toml_text.parse(text), ""))
 
 
 def _flattened(table: Mapping[str, Any], name: str) -> Iterator[tuple[_Key, Any]]:

@@ -1,16 +1,13 @@
 """The files of a new follower: those of its source, with this machine's name, ports and sizes."""
 
 import platform
-import re
 import secrets
 import shutil
-import tomllib
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 from haop.adoption.copy import Copy
-from haop.adoption.rules import with_env_values
 from haop.backup.config import Archive
 from haop.features import sidecar_kinds
 from haop.follow.config import TABLE
@@ -21,7 +18,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
 from haop.operations import sizing
 from haop.operations.init import free_ports
-from haop.project import CONFIG, ENV, STACK, STATE, applied, config_file, relation
+from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, relation, toml_text
 from haop.project.relation import Relation
 from haop.system import state_file
 
@@ -37,26 +34,28 @@ class Place:
 
 
 def specification(text: str) -> ClusterSpec:
-    return ClusterSpec.from_toml(tomllib.loads(text.removeprefix("\ufeff")), sidecar_kinds())
+    return ClusterSpec.from_toml(toml_text.parse(text), sidecar_kinds())
 
 
 def configuration(offer: Offer, place: Place) -> str:
     """The text of `haop.toml`."""
-    text = config_file.with_table(offer.files[CONFIG], TABLE, {"port": place.source.port, "peer": str(place.source)})
+    text = toml_text.with_table(offer.files[CONFIG], TABLE, {"port": place.source.port, "peer": str(place.source)})
     spec = specification(text)
-    text = config_file.with_key(text, "cluster", "name", place.name)
+    text = toml_text.with_key(text, "cluster", "name", place.name)
     if spec.compose.init_scripts:  # they run only in a new database
-        text = config_file.with_key(text, "compose", "init_scripts", None)
+        text = toml_text.with_key(text, "compose", "init_scripts", None)
     if copy := place.copy:
         text = copy.relocated(text, spec.compose.networks)
-        text = re.sub(r"(?m)^(volume\s*=\s*)\"[^\"]*\"", lambda line: f'{line[1]}"{copy.record.taken.volume}"', text)
+        for node in spec.nodes:
+            if node.volume:
+                text = toml_text.with_node_key(text, node.name, "volume", copy.record.taken.volume)
     if spec.endpoint and spec.endpoint.listen not in {LOOPBACK, EVERY_ADDRESS}:  # an address of the other machine
-        text = config_file.with_key(text, "endpoint", "listen", LOOPBACK)
+        text = toml_text.with_key(text, "endpoint", "listen", LOOPBACK)
     if isinstance(archive := spec.sidecars.get(Archive.name), Archive) and has_files(Path(archive.repository)):
-        text = config_file.with_key(text, Archive.name, "repository", f"{archive.repository.rstrip('/')}-follower")
+        text = toml_text.with_key(text, Archive.name, "repository", f"{archive.repository.rstrip('/')}-follower")
     machine = sizing.measure(spec, place.root)
     for key, value in (for_machine(machine, len(spec.nodes)) if machine else {}).items():
-        text = config_file.with_key(text, "postgres.sizing", key, value) if key in spec.sizing else text
+        text = toml_text.with_key(text, "postgres.sizing", key, value) if key in spec.sizing else text
     return _with_free_ports(text, spec, {place.source.port} if offer.machine == platform.node() else set())
 
 
@@ -72,7 +71,7 @@ def write(offer: Offer, place: Place, text: str, own: Relation) -> None:
     for name, content in originals.items():
         if content != files[name]:
             state_file.replace(root / STATE / f"{name.lstrip('.')}.before-follow", content, mode=0o600)
-    files[ENV] = with_env_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
+    files[ENV] = env_file.with_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
     del files[CONFIG]
     applied.restore(root, files)
     relation.write(root / STATE, own)
@@ -100,9 +99,9 @@ def _with_free_ports(text: str, spec: ClusterSpec, reserved: set[int]) -> str:
     if [*chosen.values()] == wanted:
         return text
     for node in spec.nodes:
-        text = re.sub(rf"(?m)^(port\s*=\s*\"?){node.port}\b", rf"\g<1>{chosen[node.port]}", text)
+        text = toml_text.with_node_key(text, node.name, "port", chosen[node.port])
     for each in sidecars:
-        text = config_file.with_key(text, each.table or each.name, each.port_key, chosen[each.port])
+        text = toml_text.with_key(text, each.table or each.name, each.port_key, chosen[each.port])
     return text
 
 

@@ -1,6 +1,5 @@
 """A follower whose source was upgraded: it is cloned with the new programs, and keeps its data until then."""
 
-import tomllib
 from itertools import repeat
 from pathlib import PurePosixPath
 
@@ -9,7 +8,7 @@ from haop.follow import divergence, files, follower, jobs
 from haop.follow.offer import Offer
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.settings import FOLLOWER
-from haop.project import CONFIG, config_file, load, with_document
+from haop.project import CONFIG, config_file, load, toml_text, with_document
 from haop.system.progress import Progress
 from haop.system.waiting import meanwhile
 
@@ -25,9 +24,9 @@ def replace_data(cluster: Cluster, offer: Offer, text: str, progress: Progress) 
     before, root = config_file.read(cluster.project), cluster.project.root
     cluster, _ = follower.prepare(cluster, progress)  # the passwords of the source
     postgres, image = files.specification(offer.files[CONFIG]).postgres, files.specification(text).compose.image
-    text = config_file.with_key(config_file.read(cluster.project), "cluster", "postgres", postgres)
-    text = config_file.with_key(text, "compose", "image", image) if image else text
-    new = Cluster.of(with_document(cluster.project, tomllib.loads(text.removeprefix("\ufeff"))))
+    text = toml_text.with_key(config_file.read(cluster.project), "cluster", "postgres", postgres)
+    text = toml_text.with_key(text, "compose", "image", image) if image else text
+    new = Cluster.of(with_document(cluster.project, toml_text.parse(text)))
     name, old = new.project.spec.nodes[0].name, files.specification(before)
 
     with progress.step(f"clone the source with PostgreSQL {postgres}") as report:

@@ -20,7 +20,7 @@ from haop.model.config.sidecar import LINK
 from haop.operations import up
 from haop.operations.init import check_config
 from haop.postgres import replication
-from haop.project import CONFIG, ENV, STATE, applied, config_file, load, relation, unfinished
+from haop.project import CONFIG, ENV, STATE, applied, config_file, load, relation, toml_text, unfinished
 from haop.project.audit import audited
 from haop.project.relation import Relation, Stage
 from haop.runtimes.local.processes import port_holder
@@ -136,7 +136,7 @@ def admit(
     is_known, link = offer.follower_certificate == certificate, link_of(project.spec)
     peer = str(link.peer) if is_known and link and link.peer else offer.client and f"{offer.client}:{peer_port}"
     before = config_file.read(project)
-    text = config_file.with_table(before, TABLE, {"port": port, **({"peer": peer} if peer else {})})
+    text = toml_text.with_table(before, TABLE, {"port": port, **({"peer": peer} if peer else {})})
     check_config(text)
     with audited(project, "follow --serve") as outcome:
         outcome.detail = f"admitted {machine} on port {port}"

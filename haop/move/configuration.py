@@ -6,7 +6,6 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.adoption.rules import with_env_values
 from haop.backup.config import Archive, Offsite
 from haop.errors import Refused
 from haop.model.authentication import ADMIN_KEY
@@ -18,7 +17,7 @@ from haop.operations import sizing
 from haop.operations.init import InitOptions, check_config, specification
 from haop.pooler.config import Pooler
 from haop.postgres.accounts import Accounts
-from haop.project import CONFIG, ENV, Project, config_file, env_file, rendering
+from haop.project import CONFIG, ENV, Project, config_file, env_file, rendering, toml_text
 from haop.runtimes.hosts.ssh import is_this_machine
 
 _STAYS = "it keeps running in the old project, and uses the new cluster"
@@ -78,14 +77,14 @@ def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, s
     for table, values in _carried(old, spec).items():
         for keys in (values, {key: value for key, value in values.items() if key not in _OPTIONAL}):
             try:
-                check_config(changed := config_file.with_table(text, table, keys))
+                check_config(changed := toml_text.with_table(text, table, keys))
             except Refused as error:
                 invalid[table] = error.message
             else:
                 text = changed
                 break
     if Archive.name in invalid:
-        text = config_file.without_table(text, Offsite.name)
+        text = toml_text.without_table(text, Offsite.name)
     return {**rendered, CONFIG: text, ENV: _environment(old, rendered[ENV])}, invalid
 
 
@@ -164,14 +163,14 @@ def _repository(archive: Archive, new: ClusterSpec, *, is_only_copy: bool) -> di
 
 
 def _environment(old: Project, new: str) -> str:
-    """The new `.env` with the old lines of haop's keys. An application's secrets stay here: each host gets the file."""
-    known = env_file.assignments((old.root / ENV).read_text(encoding="utf-8-sig"))
-    known.pop("CLUSTER_ID", None)
-    lines = [known.get(line.partition("=")[0], line) for line in new.splitlines()]
+    """The new `.env` with the old values of haop's keys. An application's secrets stay here: each host gets it."""
+    source = (old.root / ENV).read_text(encoding="utf-8-sig")
+    known = env_file.values(source).keys() - {"CLUSTER_ID"}
     offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()
-    lines += [known[key] for key in (ADMIN_KEY, *offsite, NOTIFY_URLS, HEARTBEAT) if key in known]
+    keys = (*env_file.values(new), ADMIN_KEY, *offsite, NOTIFY_URLS, HEARTBEAT)
+    text = env_file.with_values_of(new, source, [key for key in keys if key in known])
     # Over hosts haop does not look into the application's variables.
     held, spec = Accounts(old, old.secrets()).held_passwords, old.spec
     changed = {spec.password_key(role): held[role] for role in held.keys() & {spec.owner, *spec.roles}}
     changed |= {"POSTGRES_PASSWORD": held["postgres"]} if "postgres" in held else {}
-    return with_env_values("\n".join(lines) + "\n", changed)
+    return env_file.with_values(text, changed)

@@ -17,7 +17,7 @@ from haop.move import configuration, image, services
 from haop.move.hand_over import primary_of
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, write_project
-from haop.project import CONFIG, Project, config_file, load, moved, relation
+from haop.project import CONFIG, Project, config_file, load, moved, relation, toml_text
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -93,9 +93,9 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
     may_choose = Archive.name not in failed and not moved.arrival(new.project)
     if may_choose and (taken := services.occupied_repository(cluster)):
         unique = f"{taken.rstrip('/')}-{cluster.secrets.cluster_id[:8]}"
-        state_file.replace(path, config_file.with_key(text, Archive.name, "repository", unique), mode=0o644)
+        state_file.replace(path, toml_text.with_key(text, Archive.name, "repository", unique), mode=0o644)
         return prepare(old, replace(new, project=load(new.project.root)), progress)
-    state_file.replace(path, reduce(config_file.without_table, failed, text), mode=0o644)
+    state_file.replace(path, reduce(toml_text.without_table, failed, text), mode=0o644)
     reasons = {table: f"commented out, because it cannot run on the hosts: {why}" for table, why in failed.items()}
     return replace(new, project=load(new.project.root), reasons={**new.reasons, **reasons})
 

@@ -22,7 +22,7 @@ from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
 from haop.operations import render, sizing
 from haop.postgres.binaries import INSTALL_WHEEL, installations
-from haop.project import CONFIG, ENV, STATE, Project, config_file, load, rendering
+from haop.project import CONFIG, ENV, STATE, Project, env_file, load, rendering, toml_text
 from haop.runtimes.hosts import ssh
 from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
@@ -106,11 +106,10 @@ def with_protection(files: Mapping[str, str], protection: Protection, hosts: Hos
     if protection.backup:
         second = {"second_host": hosts.machines[1].name} if len(hosts.machines) > 1 else {}
         accepted = {"accept_same_disk": True} if protection.is_same_disk else {}
-        config = config_file.with_table(config, "backup", {"repository": protection.backup, **second, **accepted})
+        config = toml_text.with_table(config, "backup", {"repository": protection.backup, **second, **accepted})
     if protection.alerts:
-        config = config_file.with_table(config, "notify", {})
-        escaped = protection.alerts.replace("\\", "\\\\").replace("'", "\\'")
-        env += f"{NOTIFY_URLS}='{escaped}'\n"
+        config = toml_text.with_table(config, "notify", {})
+        env = env_file.with_values(env, {NOTIFY_URLS: protection.alerts})
     return {**files, CONFIG: config, ENV: env}
 
 

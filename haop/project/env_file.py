@@ -1,10 +1,101 @@
-"""The text of `.env`."""
+"""Reads and edits the text of `.env`. What does not change keeps its comments and its line ends. Pure."""
 
 import io
+import re
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
-from dotenv.parser import parse_stream
+if TYPE_CHECKING:
+    from dotenv.parser import Binding
+
+_UP_TO_VALUE = re.compile(r"[^=]*=(?:[ \t]+(?=[^\s#]))?")
 
 
-def assignments(text: str) -> dict[str, str]:
-    """By key, as they are written; a private key has several lines."""
-    return {line.key: line.original.string.strip() for line in parse_stream(io.StringIO(text)) if line.key}
+def values(text: str) -> dict[str, str]:
+    """By key; the last assignment counts, and no variable is expanded."""
+    found = {each.key: each.value for each in _bindings(text)}
+    return {key: value for key, value in found.items() if key and value is not None}
+
+
+def with_values(text: str, changes: Mapping[str, str | None]) -> str:
+    r"""Set keys, or remove those whose value is None. New keys are appended.
+
+    >>> print(with_values("A=1\nB=2  # mine\n", {"A": None, "B": "it's", "C": "3"}), end="")
+    B='it\'s'  # mine
+    C=3
+    """
+    old = values(text)
+    for key, value in changes.items():
+        if value is None:
+            text = _with_written(text, key, None)
+        elif value != old.get(key):
+            text = _with_written(text, key, _quoted(value))
+    return text
+
+
+def with_values_of(text: str, source: str, keys: list[str]) -> str:
+    """Give these keys their values in another `.env`, or remove those that it lacks.
+
+    The quotes are copied too: they decide whether Compose expands a `$`.
+    """
+    written = written_values(source)
+    for key in keys:
+        text = _with_written(text, key, written.get(key))
+    return text
+
+
+def written_values(text: str) -> dict[str, str]:
+    """As `values`, with their quotes and escapes."""
+    last = {each.key: each for each in _bindings(text)}
+    return {key: _parts(last[key])[1] for key in values(text)}
+
+
+def _with_written(text: str, key: str, written: str | None) -> str:
+    newline = next((end for end in ("\r\n", "\n", "\r") if end in text), "\n")
+    result, is_present = "", False
+    for each in _bindings(text, keeps_ends=True):
+        original = each.original.string
+        if each.key != key:
+            result += original
+        elif written is None or each.value is None:
+            result += original.removesuffix(original.lstrip()).rstrip(" \t")  # the blank lines above it
+        else:
+            before, _, after = _parts(each)
+            if after.startswith("#"):  # it would become a part of a value without quotes
+                after = f" {after}"
+            if not written and after.strip():  # older versions of python-dotenv would take the comment for the value
+                before += "''"
+            result += before + written.replace("\n", newline) + after
+            is_present = True
+    if written is not None and not is_present:
+        if result and not result.endswith(("\r", "\n")):
+            result += newline
+        result += f"{key}={written}\n".replace("\n", newline)
+    if text.startswith("\ufeff"):
+        return f"\ufeff{result}"
+    return result
+
+
+def _parts(binding: "Binding") -> tuple[str, str, str]:
+    """What precedes the value, the value as it is written, and what follows it."""
+    text = binding.original.string
+    before = _UP_TO_VALUE.match(text)
+    assert before
+    # The parser tells no positions: the comment begins at the first # without which the value is the same.
+    ends = [index for index in range(before.end(), len(text)) if text[index] == "#"]
+    end = next((index for index in ends if values(text[:index]) == values(text)), len(text))
+    written = text[before.end() : end].rstrip()
+    return before[0], written, text[before.end() + len(written) :]
+
+
+def _quoted(value: str) -> str:
+    if re.fullmatch(r"[A-Za-z0-9_-]+", value):
+        return value
+    escaped = value.replace("\\", "\\\\").replace("'", "\\'")
+    return f"'{escaped}'"
+
+
+def _bindings(text: str, *, keeps_ends: bool = False) -> list["Binding"]:
+    from dotenv.parser import parse_stream  # noqa: PLC0415 - not every command that imports this module needs it
+
+    return [*parse_stream(io.StringIO(text.removeprefix("\ufeff"), newline="" if keeps_ends else None))]

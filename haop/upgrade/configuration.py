@@ -3,7 +3,6 @@
 import os
 import re
 import stat
-import tomllib
 from pathlib import Path
 
 from haop.cluster import Cluster
@@ -11,7 +10,7 @@ from haop.errors import Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.project import CONFIG, Project, config_file, with_document
+from haop.project import CONFIG, Project, config_file, toml_text, with_document
 from haop.system import state_file
 from haop.upgrade.record import Programs
 
@@ -63,7 +62,7 @@ def cluster_with(project: Project, programs: Programs) -> Cluster:
     Raises:
         Refused: `haop.toml` cannot be edited, or would not be valid.
     """
-    document = tomllib.loads(edited(config_file.read(project), programs).removeprefix("\ufeff"))
+    document = toml_text.parse(edited(config_file.read(project), programs))
     try:
         return Cluster.of(with_document(project, document))
     except SpecError as error:
@@ -81,21 +80,8 @@ def edited(text: str, programs: Programs) -> str:
     """The text of a `haop.toml` with these programs. Pure.
 
     Raises:
-        Refused: a key is written in a way that this function cannot change.
+        Refused: the text cannot be edited.
     """
-    keys = {("cluster", "postgres"): programs.postgres, ("compose", "image"): programs.image}
-    for (table, key), value in {**keys, ("local", "bindir"): programs.bindir}.items():
-        expected = tomllib.loads(text.removeprefix("\ufeff"))
-        if expected.get(table, {}).pop(key, None) == value:
-            continue
-        if value is not None:
-            expected.setdefault(table, {})[key] = value
-        text = config_file.with_key(text, table, key, value)
-        try:
-            is_right = tomllib.loads(text.removeprefix("\ufeff")) == expected
-        except tomllib.TOMLDecodeError:
-            is_right = False
-        if not is_right:
-            hint = f"write it on a line of its own, below [{table}]"
-            raise Refused(f"haop cannot change {table}.{key} in {CONFIG}", hint=hint)
-    return text
+    text = toml_text.with_key(text, "cluster", "postgres", programs.postgres)
+    text = toml_text.with_key(text, "compose", "image", programs.image)
+    return toml_text.with_key(text, "local", "bindir", programs.bindir)

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from haop.model.settings import FOLLOWER
-from haop.project import config_file
+from haop.project import config_file, toml_text
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, with_repository
@@ -77,7 +77,7 @@ def test_new_passwords_and_settings_need_one_command(pair):
     project = pair.first.cluster.project
     env = project.root / ".env"
     env.write_text(re.sub(r"(?m)^((?:POSTGRES|REPLICATION|DATABASE)_PASSWORD)=.*", r"\1=new-\1", env.read_text()))
-    text = config_file.with_key(config_file.read(project), "postgres.parameters", "max_locks_per_transaction", "300")
+    text = toml_text.with_key(config_file.read(project), "postgres.parameters", "max_locks_per_transaction", "300")
     config_file.write(project, text)
     pair.first.haop("up", "--yes")
     assert "haop up" in pair.first.await_finding("follower-broken")["hint"]

@@ -22,7 +22,7 @@ from haop.adoption.record import (
     OldServer,
     Override,
 )
-from haop.adoption.rules import Choices, carried_settings, decide, with_env_values
+from haop.adoption.rules import Choices, carried_settings, decide
 from haop.adoption.service_keys import KEYS, Fate
 from haop.cli.output import adopt as results
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
@@ -30,7 +30,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
 from haop.operations.init import Protection
 from haop.postgres.roles import matches, verifier
-from haop.project import rendering
+from haop.project import env_file, rendering
 
 OLD = OldContainer(
     id="1",
@@ -263,7 +263,7 @@ def test_a_password_is_found_in_the_variables_of_the_project(variable):
 
 @pytest.mark.parametrize("password", ["it's", "a\\b", "$HOME #x", '"'])
 def test_env_file_round_trips_special_passwords(password):
-    text = with_env_values("A=1\nB=2\nC='3'\n", {"B": password})
+    text = env_file.with_values("A=1\nB=2\nC='3'\n", {"B": password})
     assert dotenv_values(stream=StringIO(text), interpolate=False) == {"A": "1", "B": password, "C": "3"}
 
 

@@ -41,6 +41,26 @@ def test_changes_of_the_source_arrive_and_those_of_the_follower_stay():
     }
 
 
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("random_page_cost = 1.1", "random_page_cost = 1.5"),
+        ("log_temp_files = -1", "log_temp_files = 0"),
+        ("auto_explain.sample_rate = 0.1", "auto_explain.sample_rate = 0.5"),
+        ('[compose]\ndns = [\n  "a",  # first\n]', '[compose]\ndns = [\n  "a",  # first\n  "b",\n]'),
+        ('[[databases]]\nname = "a"\n\nowner = "b"', '[[databases]]\nname = "a"\n\nowner = "c"'),
+    ],
+)
+def test_a_changed_value_of_any_form_arrives(old, new):
+    text = configuration.merged(f"{BASE}{old}\n", f"{BASE}{old}  # mine\n", f"{BASE}{new}\n")
+    assert text == f"{BASE}{new}  # mine\n"
+
+
+def test_own_keys_stay_if_the_source_has_only_dotted_ones_left():
+    text = configuration.merged(BASE, f"{BASE}jit = false\n", BASE.replace('work_mem = "4MB"', "cron.log_run = true"))
+    assert tomllib.loads(text)["postgres"]["parameters"] == {"jit": False, "cron": {"log_run": True}}
+
+
 def test_passwords_arrive_but_not_the_cluster_id():
     base = "CLUSTER_ID=a\nA_PASSWORD=old\nGONE=1\nOWN=1\n"
     own, theirs = base.replace("OWN=1", "OWN=2"), "CLUSTER_ID=b\nA_PASSWORD='n\\1ew'\nOWN=3\nNEW=1\n"

@@ -35,9 +35,8 @@ def test_key_is_added_and_removed():
     assert edited(added, Programs(16)) == text.replace('"16"', "16")
 
 
-def test_key_in_an_inline_table_is_refused():
-    with pytest.raises(Refused, match=r"cannot change cluster\.postgres"):
-        edited("cluster = { postgres = 15 }\n", Programs(18))
+def test_key_in_an_inline_table_changes():
+    assert edited("cluster = { postgres = 15 }\n", Programs(18)) == "cluster = { postgres = 18 }\n"
 
 
 def spec(image):
