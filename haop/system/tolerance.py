@@ -6,8 +6,6 @@ They are warnings of the log: a command prints them to standard error, and the g
 import logging
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 from haop.errors import HaopError
 
@@ -17,20 +15,27 @@ _REPORTED_AT: dict[str, float] = {}  # by consequence, because a reason may have
 _LOCK = threading.Lock()
 
 
-@contextmanager
-def tolerated(consequence: str, *kinds: type[Exception]) -> Iterator[None]:
+class tolerated:  # noqa: N801 - like `suppress`; only from a class can mypy tell that the code after the block may run
     """Like `suppress`, but warns "CONSEQUENCE: REASON". In a loop it repeats that only every five minutes.
 
     Args:
         consequence: what the failure means for the operator.
         kinds: the errors to tolerate; by default `HaopError`.
     """
-    kinds = kinds or (HaopError,)
-    try:
-        yield
-    except kinds as error:
-        if _is_due(consequence):
-            _LOG.warning("%s: %s", consequence, error)
+
+    def __init__(self, consequence: str, *kinds: type[Exception]) -> None:
+        self._consequence = consequence
+        self._kinds = kinds or (HaopError,)
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        if not isinstance(error, self._kinds):
+            return False
+        if _is_due(self._consequence):
+            _LOG.warning("%s: %s", self._consequence, error)
+        return True
 
 
 def _is_due(consequence: str) -> bool:
