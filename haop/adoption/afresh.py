@@ -13,6 +13,7 @@ from haop.adoption.record import OldContainer, Record
 from haop.adoption.service import start as start_service
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.model.hint import Hint
 from haop.operations import status, up
 from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection, query
@@ -116,4 +117,6 @@ def _run_init_scripts(stack: Path, service: OldContainer) -> None:
             docker.run_shell(service, _RUN_SCRIPTS, variables)
     except HaopError as error:
         reason = error.message.partition(": ")[2]
-        raise HaopError(f"an init script failed: {reason}", hint="correct it, then: haop adopt --afresh") from error
+        raise HaopError(
+            f"an init script failed: {reason}", hint=Hint("correct it, then: haop adopt --afresh", "adopt")
+        ) from error

@@ -10,6 +10,7 @@ from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldSe
 from haop.adoption.service_keys import Fate
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
+from haop.model.hint import Hint
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
 _SPARE_BYTES = 2**28
@@ -190,7 +191,9 @@ def in_place(
     `unknown` are the roles that would get a new password.
     """
     taken = AdoptedVolume.of(old.mounts, server.data, server.major)
-    alternative = f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR"
+    alternative = Hint(
+        f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR", "adopt"
+    )
     lines = ", ".join(f"line {number} ({text})" for number, text in server.hba_trust_lines)
     method = "md5" if old.needs_dump else "scram-sha-256"  # md5 accepts both kinds of stored passwords
     edits = "; ".join(f"{number}s/trust/{method}/" for number, _ in server.hba_trust_lines)
@@ -217,20 +220,20 @@ def in_place(
             code="unnamed-volume",
             message="its data are in an anonymous volume: "
             "without the override file the service would start with no data",
-            hint=f"pg_dump it into a service with a named volume; {alternative}",
+            hint=Hint(f"pg_dump it into a service with a named volume; {alternative}", includes=[alternative]),
         )
     if network_mode:
         yield Remark(
             code="network-mode",
             message=f"it has network_mode: {network_mode}, so it cannot be on the network of the nodes",
-            hint=f"remove that line, and publish its port; {alternative}",
+            hint=Hint(f"remove that line, and publish its port; {alternative}", includes=[alternative]),
         )
     if old.is_public and server.hba_restricts:
         yield Remark(
             code="hba-restricts",
             message="its port is public, and pg_hba.conf restricts clients by role, database or TLS, "
             "which would be lost",
-            hint=f"publish the port on 127.0.0.1 only; {alternative}",
+            hint=Hint(f"publish the port on 127.0.0.1 only; {alternative}", includes=[alternative]),
         )
 
 
@@ -242,7 +245,7 @@ def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection
         yield Remark(
             code="service-key",
             message=f"the endpoint cannot be a service with {', '.join(refused)}",
-            hint=f"remove that; or adopt it into a project of its own: haop adopt {old.name} DIR",
+            hint=Hint(f"remove that; or adopt it into a project of its own: haop adopt {old.name} DIR", "adopt"),
         )
     if old.network_users:
         yield Remark(

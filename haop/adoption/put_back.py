@@ -9,6 +9,7 @@ from haop.cluster import Cluster, adopted_volume
 from haop.engines.base import ignore_event
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import application_stack, process
+from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.operations import down, failover, outage, render, status, up
 from haop.project import losses, replacement
@@ -50,7 +51,9 @@ def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessm
             try:
                 adopted_volume.run(cluster, node, "use", str(highest), note)
             except HaopError as error:
-                hint = "put another copy there, then: haop adopt --use-files; or: haop adopt --discard-files"
+                hint = Hint(
+                    "put another copy there, then: haop adopt --use-files; or: haop adopt --discard-files", "adopt"
+                )
                 raise HaopError(error.message, hint=hint) from error
         with progress.step("stop the other nodes, and keep their data"):
             for name in down.stop_order(cluster, others):
@@ -70,7 +73,9 @@ def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessmen
         Refused: no other node has data.
     """
     if not _others_with_data(cluster, node):
-        raise Refused("no other node has data: these files are the only ones", hint="haop adopt --use-files")
+        raise Refused(
+            "no other node has data: these files are the only ones", hint=Hint("haop adopt --use-files", "adopt")
+        )
     with _Outage(cluster, progress).ended_on_error(), audited(cluster.project, "adopt --discard-files", node=node):
         complete = () if losses.read(cluster.project) else application_stack.complete_nodes(cluster.project)
         cluster.runtime.stop(node)
@@ -93,7 +98,7 @@ class _Outage(outage.Outage):
         _start(cluster, self.progress)
 
     def remedy(self) -> str:
-        return "remove the cause, then see what is left to do: haop up"
+        return Hint("remove the cause, then see what is left to do: haop up", "up")
 
 
 def _others_with_data(cluster: Cluster, node: str) -> list[str]:

@@ -9,6 +9,7 @@ from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.finding import Severity
+from haop.model.hint import Hint
 from haop.operations.status import Assessment
 from haop.system.dialogue import Operator, on_interrupt
 
@@ -108,4 +109,7 @@ def _report(operator: Operator, assessment: Assessment, done: str, way_back: str
         if finding.severity is not Severity.INFO and finding not in failures:
             operator.warn(finding.message, finding.hint)
     if failures:
-        raise HaopError(f"{done}, but {failures[0].message}", hint=f"{failures[0].hint}{way_back}")
+        raise HaopError(
+            f"{done}, but {failures[0].message}",
+            hint=Hint(f"{failures[0].hint}{way_back}", includes=[failures[0].hint]),
+        )

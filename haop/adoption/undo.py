@@ -18,6 +18,7 @@ from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.spec import node_image
+from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
 from haop.project import STATE, guard_hold, relation
@@ -54,11 +55,11 @@ def plan(cluster: Cluster) -> Record:
                 hint = "create a container on a new volume, and restore a pg_dumpall into it"
                 raise Refused(f"the old volume {state.taken.volume} no longer exists", hint=hint)
     if not state.dump and spec.application.volumes.get("db1") != state.taken.volume:
-        hint = f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up'
+        hint = Hint(f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up', "up")
         raise Refused(f"db1 no longer has the adopted volume {state.taken.volume}", hint=hint)
     if state.released and (running := [*cluster.engine.observe().reachable]):
         message = f"{running[0].name} was started after an interrupted haop adopt --undo, and may have newer data"
-        raise Refused(message, hint="save what you need with pg_dump; then haop down, haop adopt --undo")
+        raise Refused(message, hint=Hint("save what you need with pg_dump; then haop down, haop adopt --undo", "adopt"))
     if state.override:
         renamed.require_in_place(state.override, root)
         _require_mount(state.override, state.taken, root)
@@ -130,7 +131,9 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
                 _move_primary_to_adopted_node(cluster, progress)
             with guard_hold.hold(cluster.project):
                 if needs_primary and not cluster.may_be_primary("db1"):
-                    raise HaopError("the guard has replaced db1 meanwhile", hint="repeat it: haop adopt --undo")
+                    raise HaopError(
+                        "the guard has replaced db1 meanwhile", hint=Hint("repeat it: haop adopt --undo", "adopt")
+                    )
                 down.down(cluster, progress, volumes=False, report=lambda _: None)
             state = state.save(root, released=True)
         if state.dump:
@@ -144,7 +147,9 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
         if AdoptedVolume.of(old.mounts, server.data, server.major) != state.taken:
             raise HaopError(
                 f"{old.name} runs, but not on the data in {state.taken.volume}; the standbys are kept",
-                hint=f"mount it at {state.taken.mount} as before, with the same PGDATA; then: haop adopt --undo",
+                hint=Hint(
+                    f"mount it at {state.taken.mount} as before, with the same PGDATA; then: haop adopt --undo", "adopt"
+                ),
             )
         with progress.step("delete the standbys" if state.dump else "drop haop's roles, delete the standbys"):
             if not state.dump:
@@ -196,7 +201,9 @@ class _Outage(outage.Outage):
         return f"{super().result()}, in {where}; to go on: haop adopt --undo"
 
     def remedy(self) -> str:
-        return "remove the cause, then: haop adopt --undo" if self._without_cluster() else super().remedy()
+        return (
+            Hint("remove the cause, then: haop adopt --undo", "adopt") if self._without_cluster() else super().remedy()
+        )
 
     def _without_cluster(self) -> Record | None:
         """The record, unless the cluster has the data."""
@@ -215,7 +222,11 @@ def _move_back(cluster: Cluster, state: Record, docker: OldContainerClient) -> N
         docker.move_back(node_image(spec), state.taken, slots)
     except Refused as error:  # the volume is unchanged
         state.save(cluster.project.root, released=False)
-        again = "haop up, then haop adopt --undo" if state.moved else "complete the adoption, then undo it"
+        again = (
+            Hint("haop up, then haop adopt --undo", "adopt", "up")
+            if state.moved
+            else "complete the adoption, then undo it"
+        )
         raise HaopError(error.message, hint=again) from error
 
 
@@ -237,7 +248,9 @@ def _start(docker: OldContainerClient, state: Record) -> tuple[OldContainer, Old
         try:
             application.start(compose_override.project, compose_override.service)
         except CommandFailed as error:
-            raise HaopError(error.message, hint="remove the cause, then complete it: haop adopt --undo") from error
+            raise HaopError(
+                error.message, hint=Hint("remove the cause, then complete it: haop adopt --undo", "adopt")
+            ) from error
     else:
         docker.start(state.id, state.restart)
     if compose_override:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.project import Project, locks
 from haop.project.unfinished import Unfinished, interrupted
 
@@ -16,10 +17,10 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
 
     found = Record.read(project.root)
     if found and found.released:
-        message, hint = "haop adopt --undo was interrupted", "complete it: haop adopt --undo"
+        message, hint = "haop adopt --undo was interrupted", Hint("complete it: haop adopt --undo", "adopt")
     elif found and (found.override or found.dump) and not found.moved:
         message = "the adoption was interrupted before the cluster got the data"
-        hint = f"complete it: {found.command(project.root)}; or abandon it: haop adopt --undo"
+        hint = Hint(f"complete it: {found.command(project.root)}; or abandon it: haop adopt --undo", "adopt")
     elif found and found.moved and not found.done and not locks.command(project):
         finding = Finding(
             code="adoption-incomplete",

@@ -10,6 +10,7 @@ from haop.backup.layout import FETCHING, IDENTIFIER, SWITCHING, may_precede_iden
 from haop.cluster import Cluster
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.sections import layout
+from haop.model.hint import Hint
 from haop.model.service import State
 
 
@@ -33,7 +34,9 @@ def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False)
     if folder.resolve() == root or folder.resolve() in root.parents or root in folder.resolve().parents:
         raise Refused(f"backup.repository: {folder} shares a folder with the project", hint="choose one elsewhere")
     if not restoring and _has(folder, FETCHING, if_denied=False):
-        raise Refused(f"{folder} was being filled from the offsite store", hint="to resume: haop up --from-backup")
+        raise Refused(
+            f"{folder} was being filled from the offsite store", hint=Hint("to resume: haop up --from-backup", "up")
+        )
     if _has(folder, SWITCHING, if_denied=False):
         if switching:
             return
@@ -54,7 +57,7 @@ def require_mounted(cluster: Cluster) -> None:
     """
     for name, archive in archives(cluster.project.spec.sidecars).items():
         if not _is_repository(cluster, name):
-            hint = "mount its disk; to do without backups, remove [backup] from haop.toml; then: haop up"
+            hint = Hint("mount its disk; to do without backups, remove [backup] from haop.toml; then: haop up", "up")
             where = f" on {cluster.project.spec.host_of(name)}" if archive.second_host else ""
             raise Refused(
                 f"{archive.repository}{where} is not the cluster's backup repository: it has no {IDENTIFIER}", hint=hint
@@ -100,7 +103,9 @@ def check_new(base: Path, name: str, project: Path) -> Path:
     if folder == project or folder in project.parents or project in folder.parents:
         raise Refused(f"--backup: {folder} shares a folder with the project", hint="choose one elsewhere")
     if folder.is_dir() and has_backups(folder):
-        hint = "choose an empty one; to restore them, name it under [backup] in haop.toml: haop up --from-backup"
+        hint = Hint(
+            "choose an empty one; to restore them, name it under [backup] in haop.toml: haop up --from-backup", "up"
+        )
         raise Refused(f"--backup: {folder} has the backups of another cluster, or cannot be read", hint=hint)
     if unexpected := [entry for entry in entries if not may_precede_identifier(entry)]:
         hint = f"the backups need a folder of their own, such as {folder / project.name}"
@@ -138,7 +143,7 @@ def check_on_host(cluster: Cluster) -> None:
 
 
 def _lost_cluster_error(archive: Archive) -> Refused:
-    hint = "to restore their latest state: haop up --from-backup; for a new cluster, name another folder"
+    hint = Hint("to restore their latest state: haop up --from-backup; for a new cluster, name another folder", "up")
     return Refused(f"no node has data, and {archive.repository} has the backups of a cluster", hint=hint)
 
 

@@ -13,6 +13,7 @@ from haop.backup.repository import Lineage, Repository
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.health import SILENT_HOST, not_mounted
+from haop.model.hint import Hint, only_up
 from haop.model.service import Problem, Service, State
 from haop.operations import render
 from haop.system.progress import NO_PROGRESS
@@ -44,7 +45,7 @@ class BackupService:
             Refused: backups are not configured, or no service is running.
         """
         if not (found := archives(cluster.project.spec.sidecars)):
-            hint = 'add to haop.toml: [backup] and repository = "/mnt/backups/shop"; then: haop up'
+            hint = Hint('add to haop.toml: [backup] and repository = "/mnt/backups/shop"; then: haop up', "up")
             raise Refused("this cluster has no backups", hint=hint)
         names = [*found]
         if running or len(names) > 1:
@@ -56,7 +57,11 @@ class BackupService:
             ]
             if running and not names:
                 _require_mounted(cluster, Archive.name)
-                hint = SILENT_HOST if {*states.values()} == {State.UNKNOWN} else "haop up; if it ends again: haop logs"
+                hint = (
+                    SILENT_HOST
+                    if {*states.values()} == {State.UNKNOWN}
+                    else Hint("haop up; if it ends again: haop logs", "up")
+                )
                 raise Refused("the backup service is not running", hint=hint)
         services = cluster.services()
         return [cls(cluster, found[name], services[name]) for name in names or found]
@@ -115,9 +120,9 @@ class BackupService:
             render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
             found = repository.parse(self.run(*arguments).splitlines())
         if found.format != repository.FORMAT:
-            raise Refused("the backup service has the script of an older haop", hint="update it: haop up")
+            raise Refused("the backup service has the script of an older haop", hint=only_up("update it"))
         if found.folder != self.archive.repository and not self.subrepository:
-            raise Refused(f"the backup service still uses {found.folder}", hint="apply haop.toml: haop up")
+            raise Refused(f"the backup service still uses {found.folder}", hint=Hint("apply haop.toml: haop up", "up"))
         return found
 
     def scan(self, arguments: Sequence[str]) -> Scan:
@@ -165,7 +170,9 @@ def _refuse_move(cluster: Cluster, name: str) -> None:
     assert isinstance(cluster.runtime, HostsRuntime)
     if former := cluster.runtime.former_host(name):
         problem = f"{name} still runs on {former}, but haop.toml puts it on {cluster.project.spec.host_of(name)}"
-        raise Refused(problem, hint=f"to move it: haop up; to read its backups, name {former} in haop.toml again")
+        raise Refused(
+            problem, hint=Hint(f"to move it: haop up; to read its backups, name {former} in haop.toml again", "up")
+        )
 
 
 @contextmanager

@@ -17,6 +17,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import settings
 from haop.model.health import sync_nodes
+from haop.model.hint import only_up
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.project.audit import audited
@@ -73,7 +74,7 @@ def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
     if cluster.project.spec.sync_strict and not sync_nodes(cluster.project.spec, primary.server):
-        raise Refused("no synchronous standby: the restored tables could not be committed", hint="start one: haop up")
+        raise Refused("no synchronous standby: the restored tables could not be committed", hint=only_up("start one"))
     with connected(primary.endpoint, cluster.accounts.admin) as link:
         if not table_manifest.has_database(link, selection.database):
             name = quoted(selection.database, table_manifest.names(link, []).keywords)
@@ -87,7 +88,7 @@ def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
 
 def _require_loader(link: BoundedConnection, role: str, database: str) -> None:
     if (is_superuser := table_import.roles(link).get(role)) is None:
-        raise Refused(f"the cluster has no role {role}", hint="create it: haop up")
+        raise Refused(f"the cluster has no role {role}", hint=only_up("create it"))
     if is_superuser:
         raise Refused(f"{role} is a superuser, and a load runs the tables' code", hint="omit --username")
     allowed = (

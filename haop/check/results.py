@@ -9,6 +9,7 @@ from typing import TypeAlias
 
 from haop.agent import maintenance
 from haop.model.finding import Finding
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 
 _MAX_NAMES = 8  # the most tables that one row lists
@@ -169,7 +170,9 @@ def judge_tables(
                 equal.append(reading)
             elif outcome is Outcome.DIFFERENT:
                 evidence = f"{database}: {reading.table.quoted}: {why} (at {reading.lsn})"
-                hint = f"find out which node is right; if {node} is wrong, clone it again: haop rebuild {node}"
+                hint = Hint(
+                    f"find out which node is right; if {node} is wrong, clone it again: haop rebuild {node}", "rebuild"
+                )
                 yield Check(check=check, node=node, outcome=outcome, evidence=evidence, hint=hint)
             else:
                 other[outcome, why].append(reading.table.quoted)

@@ -12,6 +12,7 @@ from haop.cluster import Cluster, access
 from haop.errors import ConnectionFailed, NoPrimary, Refused
 from haop.model.config.table import nearest
 from haop.model.diagnosis import hba_problems
+from haop.model.hint import Hint
 from haop.model.status import NoAnswer, Reachable, Unreachable, no_primary_error
 from haop.operations import status as status_operation
 from haop.operations.status import Assessment
@@ -57,7 +58,7 @@ def check(
     if breached := next(iter(status.fence_broken), None):
         raise NoPrimary(
             f"{breached.name} is fenced, but a server is running on its data: {breached.service.intruder}",
-            hint=f"stop it and make {breached.name} a standby: haop rejoin {breached.name}",
+            hint=Hint(f"stop it and make {breached.name} a standby: haop rejoin {breached.name}", "rejoin"),
         )
     if not status.primary:
         names = " and ".join(node.name for node in status.primaries)
@@ -212,7 +213,9 @@ class _CheckRun:
                 node=node.name,
                 outcome=Outcome.DIFFERENT if weak else Outcome.OK,
                 evidence="; ".join(weak) or f"{len(rules)} lines, each scram-sha-256 or reject",
-                hint="remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
+                hint=Hint(
+                    "remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node", "up"
+                )
                 if weak
                 else None,
             )
@@ -222,7 +225,9 @@ class _CheckRun:
 
     def login(self, login: Login) -> Iterator[Check]:
         who, where = login.user, login.database
-        hint = f'apply haop.toml and .env: haop up; let a role in: GRANT CONNECT ON DATABASE "{where}" TO "{who}"'
+        hint = Hint(
+            f'apply haop.toml and .env: haop up; let a role in: GRANT CONNECT ON DATABASE "{where}" TO "{who}"', "up"
+        )
 
         def admits(node: Reachable) -> Check:
             try:

@@ -33,7 +33,8 @@ def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
     if login.is_superuser:
         return _psql_as_superuser(start)
     return _psql_as_role(
-        start, f"haop psql connects as {login.role}; {rights_hint(cluster, login.role, login.database)}"
+        start,
+        f"haop psql connects as {login.role}; " + rights_hint(cluster, login.role, login.database),
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from haop.cluster import Cluster
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
 from haop.postgres.connection import Unanswered
@@ -29,7 +30,10 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
             code="application-refused",
             severity=Severity.ERROR,
             message=f"{spec.owner} cannot connect to {spec.database} on the primary {primary}: {error.message}",
-            hint="apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser",
+            hint=Hint(
+                "apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser",
+                "up",
+            ),
         )
         return
     if read_only:
@@ -52,5 +56,5 @@ def _role_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
             code="role-hindered",
             severity=Severity.ERROR,
             message=f"haop's role {each.role} has {', '.join(each.limits)}: its next connection may be refused",
-            hint="remove these limits: haop up",
+            hint=only_up("remove these limits"),
         )

@@ -8,6 +8,7 @@ from datetime import datetime
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity, not_examined
+from haop.model.hint import Hint
 from haop.model.status import ClusterStatus, NoAnswer
 from haop.postgres.connection import DISK_FULL, Unanswered, query
 from haop.system.clock import SYSTEM_CLOCK
@@ -70,7 +71,7 @@ def explain_disk_full(cluster: Cluster) -> Iterator[None]:
         is_explicit = _ENOSPC_TEXT in error.message
         if not is_explicit and not _was_full(cluster, since):
             raise
-        error.hint = "make room on the disk, then run haop up again: it continues where it stopped"
+        error.hint = Hint("make room on the disk, then run haop up again: it continues where it stopped", "up")
         error.message = error.message if is_explicit else f"{_ENOSPC_TEXT}: {error.message}"
         raise
 

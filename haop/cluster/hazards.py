@@ -9,10 +9,11 @@ from collections.abc import Iterator, Mapping
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.service import DiskFacts
 from haop.model.settings import HOT_STANDBY_LIMITS
 
-REWRITE_HBA = "remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node"
+REWRITE_HBA = Hint("remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node", "up")
 _UNSAFE_IF_OFF = {
     "fsync": "a power failure may corrupt its data",
     "full_page_writes": "pages that a crash left half-written cannot be repaired",
@@ -51,10 +52,10 @@ def of_data_directory(node: str, disk: DiskFacts) -> Iterator[Finding]:
 def setting_hint(spec: ClusterSpec, node: str, server: ServerFacts, name: str) -> str:
     """How to correct a setting, in the place where it was made."""
     if name in server.overridden:
-        return f"on {node}: ALTER SYSTEM RESET {name}; then haop up"
+        return Hint(f"on {node}: ALTER SYSTEM RESET {name}; then haop up", "up")
     if name in spec.parameters:
-        return "remove it from [postgres.parameters] in haop.toml, then haop up"
-    return f"set {name} in haop.toml, then haop up"
+        return Hint("remove it from [postgres.parameters] in haop.toml, then haop up", "up")
+    return Hint(f"set {name} in haop.toml, then haop up", "up")
 
 
 def _durability(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[Finding]:
@@ -86,7 +87,7 @@ def _replication(spec: ClusterSpec, node: str, server: ServerFacts, primary: Ser
             severity=Severity.ERROR,
             node=node,
             message=f"wal_level is minimal on {node}: no standby can follow it",
-            hint=f"on {node}: ALTER SYSTEM RESET wal_level; then haop restart {node}",
+            hint=Hint(f"on {node}: ALTER SYSTEM RESET wal_level; then haop restart {node}", "restart"),
         )
     for name in sorted(HOT_STANDBY_LIMITS):
         if primary and server.in_recovery and int(server.settings[name]) < int(primary.settings[name]):
@@ -96,7 +97,7 @@ def _replication(spec: ClusterSpec, node: str, server: ServerFacts, primary: Ser
                 node=node,
                 message=f"{name} is {server.settings[name]} on {node}, {primary.settings[name]} on the primary: replay "
                 "pauses, and the standby may not start again",
-                hint=f"{setting_hint(spec, node, server, name)} --yes",
+                hint=setting_hint(spec, node, server, name) + " --yes",
             )
 
 
@@ -125,5 +126,5 @@ def _access(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[Findi
             severity=Severity.ERROR,
             node=node,
             message=f"pg_hba.conf on {node} has no line 'local replication'",
-            hint="haop up sets it again",
+            hint=Hint("haop up sets it again", "up"),
         )

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from haop.cluster.trends import History
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
+from haop.model.hint import Hint, only_up
 from haop.model.server import Slot
 from haop.model.service import DiskFacts
 from haop.model.text import elapsed_seconds, size
@@ -92,7 +93,7 @@ def slots(
             node=subject,
             message=f"the replication slot {slot.name} retains {size(slot.retained_bytes)} of WAL on {name}"
             + (", more than its disk has free" if danger else ""),
-            hint=f"let {subject} catch up; if it is stopped: haop up"
+            hint=Hint(f"let {subject} catch up; if it is stopped: haop up", "up")
             if slot.name in owners
             else f"let its reader catch up; if it is unused: SELECT pg_drop_replication_slot('{slot.name}') on {name}",
         )
@@ -107,7 +108,7 @@ def certificates(ends: Mapping[str, datetime | Gap], now: datetime) -> Iterator[
                 severity=Severity.ERROR if end < now + CERTIFICATE_DANGER else Severity.INFO,
                 node=name,
                 message=f"the certificate of {name} {'ended' if end < now else 'ends'} on {end:%Y-%m-%d}",
-                hint="renew it: haop down; haop up" if end < now else "renew it: haop up",
+                hint=Hint("renew it: haop down; haop up", "up") if end < now else only_up("renew it"),
             )
 
 
@@ -115,7 +116,10 @@ def server(node: str, stats: ServerStats, history: History) -> Iterator[Finding]
     """Findings about the clients of any server."""
     share = stats.connections / max(stats.connections_limit, 1)
     used = f"{stats.connections} of {stats.connections_limit} connections"
-    hint = "find the application with too many in pg_stat_activity; or raise max_connections in haop.toml, then haop up"
+    hint = Hint(
+        "find the application with too many in pg_stat_activity; or raise max_connections in haop.toml, then haop up",
+        "up",
+    )
     if share > CONNECTIONS_SHORT_SHARE:
         message = f"{node} is about to refuse new clients: {used} are in use"
         yield Finding(code="connections-short", severity=Severity.INFO, node=node, message=message, hint=hint)
@@ -162,5 +166,5 @@ def primary(node: str, stats: ServerStats, history: History) -> Iterator[Finding
             node=node,
             message=f"{grown.checkpoints_requested} checkpoints on {node} came early within the last "
             f"{elapsed_seconds(CHECKPOINTS_SECONDS)}: each makes writes slower",
-            hint="raise max_wal_size under [postgres.parameters] in haop.toml, then haop up",
+            hint=Hint("raise max_wal_size under [postgres.parameters] in haop.toml, then haop up", "up"),
         )

@@ -10,6 +10,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.hosts import VOTER
 from haop.model.config.spec import slot_of
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
 from haop.postgres import replication
@@ -77,7 +78,7 @@ def findings(names: Sequence[str]) -> tuple[Finding, ...]:
             severity=Severity.INFO,
             node=name,
             message=f"{name} is not in haop.toml, but still exists",
-            hint="remove it, with its data: haop up --prune; or add it to haop.toml again",
+            hint=Hint("remove it, with its data: haop up --prune; or add it to haop.toml again", "up"),
         )
         for name in names
     )
@@ -102,7 +103,7 @@ def _drop_slots(cluster: Cluster, name: str) -> None:
                 deadline=30,
                 pause=0.02,
                 waiting_for=f"{node.name} to release the slot of {name}",
-                hint="haop up --prune",
+                hint=Hint("haop up --prune", "up"),
             )
 
 
@@ -122,4 +123,6 @@ def _is_primary(cluster: Cluster, name: str) -> bool:
 
 
 def _hint(name: str) -> str:
-    return f"add {name} to haop.toml again; haop up; haop switchover; then remove it from haop.toml"
+    return Hint(
+        f"add {name} to haop.toml again; haop up; haop switchover; then remove it from haop.toml", "switchover", "up"
+    )

@@ -9,6 +9,7 @@ from haop.endpoint import config
 from haop.errors import Refused
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.config.table import nearest
+from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.pooler.config import PORT, READS, Pooler, poolers
 
@@ -27,7 +28,7 @@ def chosen(cluster: Cluster, database: str | None, role: str | None) -> tuple[st
     spec = cluster.project.spec
     database, role = spec.database_and_role(database, role)
     if database not in (known := [each.name for each in spec.all_databases]):
-        hint = f"declare it under [[databases]], then: haop up; declared: {', '.join(known)}"
+        hint = Hint(f"declare it under [[databases]], then: haop up; declared: {', '.join(known)}", "up")
         raise Refused(f"haop.toml has no database {database!r}{nearest(database, known)}", hint=hint)
     cluster.accounts.require_declared(role)
     return database, role
@@ -92,7 +93,9 @@ def through_pooler(
     spec = cluster.project.spec
     direct = target(cluster, read=False, network=network, show_password=show_password, of=of)
     if not (pooler := next(iter(poolers(spec.sidecars).values()), None)):
-        raise Refused("this cluster has no pooler", hint="add to haop.toml: [pooler] and port = 6432; then: haop up")
+        raise Refused(
+            "this cluster has no pooler", hint=Hint("add to haop.toml: [pooler] and port = 6432; then: haop up", "up")
+        )
     if direct.user == cluster.accounts.admin.user:
         raise Refused(f"{direct.user} cannot use the pooler: it is a superuser", hint="use --route endpoint")
     address = Endpoint(Pooler.name, PORT) if network else Endpoint("127.0.0.1", pooler.port)
@@ -115,7 +118,9 @@ def for_remote_client(cluster: Cluster, to: Target, path: str) -> tuple[Target, 
     if not path.startswith("/") or path.endswith("/"):
         raise Refused(f"--script: expected the absolute path of a file, not {path!r}", hint="--script /etc/shop/ca.crt")
     if not ca_file.exists():
-        raise Refused("this cluster has no certificate", hint="haop up; if its servers have no TLS, omit --script")
+        raise Refused(
+            "this cluster has no certificate", hint=Hint("haop up; if its servers have no TLS, omit --script", "up")
+        )
     hosts = to.hosts
     if to.route == "endpoint" and spec.hosts and spec.endpoint and spec.endpoint.listen == EVERY_ADDRESS:
         hosts = (Endpoint(spec.hosts.machines[0].address, hosts[0].port),)

@@ -7,6 +7,7 @@ from haop.cluster import Cluster
 from haop.connect import psql
 from haop.errors import Refused
 from haop.model.config.sections import PSQL_SETTING
+from haop.model.hint import Hint
 from haop.model.settings import SUPERUSER
 
 
@@ -67,5 +68,5 @@ def rights_hint(cluster: Cluster, role: str, database: str) -> str:
     if role not in spec.roles:
         return f"haop has only the passwords of {', '.join((spec.owner, *spec.roles))}"
     if role not in cluster.accounts.known_passwords:
-        return f"write {spec.password_key(role)} into .env, then: haop up"
+        return Hint(f"write {spec.password_key(role)} into .env, then: haop up", "up")
     return f'it has only the rights that you grant, such as: GRANT CONNECT ON DATABASE "{database}" TO "{role}"'

@@ -18,6 +18,7 @@ from haop.docker.engine import connect, run_inside, stop_container, translate_er
 from haop.docker.files import ContainerFiles, VolumeCache, packed
 from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused
+from haop.model.hint import only_up
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.waiting import WorkProbe, meanwhile, wait_until
 
@@ -131,7 +132,7 @@ class Containers:
             HaopError: the service has no container.
         """
         if not (found := self.cached_id(service)):
-            raise HaopError(f"{service} has no container", hint="create it: haop up")
+            raise HaopError(f"{service} has no container", hint=only_up("create it"))
         return found
 
     def cached_id(self, service: str) -> str | None:

@@ -25,6 +25,7 @@ from urllib3.exceptions import ReadTimeoutError
 
 from haop.docker import clients
 from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
+from haop.model.hint import only_up
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.progress import Work
 from haop.system.waiting import NO_LIMIT_SECONDS, WorkProbe, wait_for_call, wait_until
@@ -112,7 +113,7 @@ def translate_errors(what: str) -> Iterator[None]:
         yield
         _LOG.debug("docker: %s  %.3f s", what, time.monotonic() - started)
     except NotFound as error:
-        raise HaopError(f"cannot {what}: {_message(error)}", hint="create what is missing: haop up") from error
+        raise HaopError(f"cannot {what}: {_message(error)}", hint=only_up("create what is missing")) from error
     except (requests.ConnectionError, requests.Timeout, ReadTimeoutError) as error:
         raise HostUnreachable(
             f"cannot {what}: Docker does not answer any more", hint="check Docker: docker info"

@@ -15,6 +15,7 @@ from docker.errors import APIError, NotFound
 from haop.docker import listing
 from haop.docker.engine import translate_errors, with_retries
 from haop.errors import Refused
+from haop.model.hint import Hint
 
 INTERNAL = "io.haop.internal"  # the label of a container that haop adds and removes by itself
 
@@ -80,9 +81,10 @@ def exists(client: docker.APIClient, volume: str) -> bool:
 
 def hint_without_volume(node: str) -> str:
     """For a node whose adopted volume is not on this machine."""
-    return (
+    return Hint(
         "if all nodes are lost: haop up --from-backup; on a second machine: haop follow ssh://USER@HOST/FOLDER; "
-        f"else restore the volume, or remove `volume` from {node} in haop.toml: {node} then gets a new one"
+        f"else restore the volume, or remove `volume` from {node} in haop.toml: {node} then gets a new one",
+        "up",
     )
 
 
@@ -101,5 +103,5 @@ def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
     if others:
         raise Refused(
             f"the container {others[0]} uses {volume}, the volume of {node}",
-            hint=f"stop it, or finish its adoption: haop adopt {others[0]}",
+            hint=Hint(f"stop it, or finish its adoption: haop adopt {others[0]}", "adopt"),
         )

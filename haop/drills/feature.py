@@ -6,6 +6,7 @@ from haop.drills import queries
 from haop.engines.nodes import observe_after_stall
 from haop.errors import NoPrimary
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
@@ -29,7 +30,9 @@ class DrillsFeature(Feature):
             Finding(
                 code="drill-overdue",
                 severity=Severity.INFO,
-                hint="haop drill suite --allow-production" if production else "haop drill suite",
+                hint=Hint("haop drill suite --allow-production", "drill")
+                if production
+                else Hint("haop drill suite", "drill"),
                 message=f"a drill is overdue: {ago}, and haop.toml wants one every {elapsed_seconds(every)}",
             ),
         )

@@ -12,6 +12,7 @@ from haop.drills.measure import Result
 from haop.drills.report import Report
 from haop.errors import HaopError, Refused
 from haop.model.config.table import nearest
+from haop.model.hint import Hint
 from haop.model.text import seconds
 from haop.project import CONFIG, Project
 from haop.project.intent import ALERT
@@ -69,12 +70,12 @@ def find(project: Project, wanted: str) -> Path:
     """
     files = _files(project)
     if not files:
-        raise Refused("this project has no completed drill", hint="haop drill failover")
+        raise Refused("this project has no completed drill", hint=Hint("haop drill failover", "drill"))
     if wanted == LAST:
         return files[max(files, key=lambda name: (name[:1].isdigit(), name))]
     matching = [wanted] if wanted in files else sorted(name for name in files if name.startswith(wanted))
     if not matching:
-        raise Refused(f"there is no drill '{wanted}'{nearest(wanted, files)}", hint="haop drill history")
+        raise Refused(f"there is no drill '{wanted}'{nearest(wanted, files)}", hint=Hint("haop drill history", "drill"))
     if len(matching) > 1:
         raise Refused(f"'{wanted}' matches several drills: {', '.join(matching)}", hint="use a longer part of the id")
     return files[matching[0]]
@@ -90,7 +91,7 @@ def load(path: Path) -> Report:
         return read(path)
     except ValueError as error:
         raise HaopError(
-            f"{path} is not a drill report: {error}", hint="list the other reports: haop drill history"
+            f"{path} is not a drill report: {error}", hint=Hint("list the other reports: haop drill history", "drill")
         ) from error
 
 

@@ -10,6 +10,7 @@ from haop.drills.catalogue import require_known
 from haop.drills.run import DrillRun, Plan
 from haop.drills.series import Suite
 from haop.errors import HaopError, Refused
+from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, seconds
 from haop.operations import heal
 from haop.system.dialogue import Operator
@@ -30,7 +31,10 @@ def possible(cluster: Cluster, wanted: Plan, *, skip_others: bool) -> Plan:
     """The plan without the drills that this cluster cannot run; these are refused, unless `skip_others`."""
     unavailable = {drill.name: reason for drill in wanted.drills if (reason := drill.unsupported_reason(cluster))}
     for name, reason in () if skip_others else unavailable.items():
-        raise Refused(f"drill {name} is not possible: {reason}", hint="haop drill list shows what this cluster can run")
+        raise Refused(
+            f"drill {name} is not possible: {reason}",
+            hint=Hint("haop drill list shows what this cluster can run", "drill"),
+        )
     drills = tuple(drill for drill in wanted.drills if drill.name not in unavailable)
     return replace(wanted, drills=drills, unavailable=unavailable)
 

@@ -26,6 +26,7 @@ from haop.model.config.hosts import PROXY, REST_PORT_OFFSET, TUNNEL_PORT_OFFSET
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
+from haop.model.hint import Hint
 from haop.model.service import Endpoint, Service
 from haop.system.files import built, shipped, sources
 
@@ -200,13 +201,14 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
     """
     if not (endpoint := spec.endpoint):
         raise Refused(
-            "this cluster has no endpoint", hint=f"add to haop.toml: [endpoint] and port = {PORT}; then: haop up"
+            "this cluster has no endpoint",
+            hint=Hint(f"add to haop.toml: [endpoint] and port = {PORT}; then: haop up", "up"),
         )
     if network and (spec.deployment.has_service_network or endpoint.network or (endpoint.service and not read)):
         return Endpoint(REPLICA_NAME if read else endpoint.service or PRIMARY_NAME, INNER_PORT)
     if port := endpoint.replica_port if read else endpoint.port:
         return Endpoint(endpoint.client_address, port)
-    hint = f"set {'replica_port' if read else 'port'} under [endpoint] in haop.toml, then: haop up"
+    hint = Hint(f"set {'replica_port' if read else 'port'} under [endpoint] in haop.toml, then: haop up", "up")
     if endpoint.service and not read:
         hint = f"publish a port of {endpoint.service} in your Compose file, and set it under [endpoint] in haop.toml"
     other = "; for containers: --from network" if spec.deployment.has_service_network else ""

@@ -18,6 +18,7 @@ from haop.engines.base import EventCallback, Promotion
 from haop.errors import DeadlineExceeded, Refused
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
 from haop.runtimes.local.processes import port_holder
@@ -88,7 +89,7 @@ class EndpointFeature(Feature):
             severity=Severity.ERROR,
             node=name,
             message="the application cannot write through the endpoint",
-            hint="repair it: haop up; see why: haop logs",
+            hint=Hint("repair it: haop up; see why: haop logs", "up"),
         )
         if spec.hosts:
             for each in to_primary(spec):

@@ -11,6 +11,7 @@ from haop.endpoint.running import Running
 from haop.errors import HaopError, HostUnreachable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
@@ -44,13 +45,13 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 def _stopped(cluster: Cluster, places: Sequence[str]) -> Finding:
     """A spare copy of the application may be stopped, but not every one."""
     service, where = cluster.project.spec.application.service, " and ".join(places)
-    start = f"in the folder of your Compose file: docker compose up --detach {service}" if service else "haop up"
+    start = f"in the folder of your Compose file: docker compose up --detach {service}" if service else only_up()
     return Finding(
         code="addon-down",
         severity=Severity.WARNING,
         node=PrimaryEndpoint.name,
         message=f"{service or PRIMARY_NAME} is stopped on {where}, and runs on no other host",
-        hint=f"start it on {where}; {start}",
+        hint=Hint(f"start it on {where}; {start}", includes=[start]),
     )
 
 
@@ -65,7 +66,7 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterat
             severity=Severity.ERROR,
             node=name,
             message=f"the endpoint{where} does not lead to the primary: {why}",
-            hint=f"repair it: haop up; see why: {log}",
+            hint=Hint(f"repair it: haop up; see why: {log}", "up"),
         )
     elif (service or endpoint.place) and _is_outdated(cluster, endpoint):
         own = f"in the folder of your Compose file{where}: docker compose up --detach {service}"
@@ -74,7 +75,7 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterat
             severity=Severity.INFO,
             message=f"not yet in effect: the settings or the script of the endpoint, which runs as "
             f"{service or PRIMARY_NAME}{where}",
-            hint=f"haop up; then {own if service else f'{where.strip()}: haop join'}",
+            hint=Hint(f"haop up; then {own if service else f'{where.strip()}: haop join'}", "up"),
         )
     if at := _last_restart(cluster, endpoint):
         yield Finding(

@@ -17,6 +17,7 @@ from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.project import CONFIG, ENV, Project, load, moved
 from haop.system import state_file
@@ -105,7 +106,10 @@ def reclaim(cluster: Cluster) -> None:
             hint = f"work in its folder; if that cluster is gone: docker compose --project-name {name} down"
             raise Refused(f"{leads} that was in {folder}", hint=hint)
         if not _is_moving(load(folder)):
-            hint = f"work there: haop -C {folder} status; or remove network and aliases under [endpoint] there; haop up"
+            hint = Hint(
+                f"work there: haop -C {folder} status; or remove network and aliases under [endpoint] there; haop up",
+                "up",
+            )
             raise Refused(f"{leads} in {folder}", hint=hint)
         helpers.remove_labelled(docker, f"{_PROJECT}={name}")
 

@@ -8,6 +8,7 @@ from haop.docker import helpers
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.follow import jobs
 from haop.model import settings
+from haop.model.hint import only_up
 from haop.model.lsn import Lsn
 from haop.model.service import DiskFacts
 from haop.model.text import size
@@ -53,7 +54,7 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
         hint = f"run it on {own.peer}" if own else "set one up on a second machine: haop follow ssh://USER@HOST/FOLDER"
         raise Refused("this cluster is no follower", hint=hint)
     if not (standbys := cluster.engine.observe().standbys):
-        raise NoPrimary("drill not run: the follower's server does not answer", hint="haop up")
+        raise NoPrimary("drill not run: the follower's server does not answer", hint=only_up())
     name, contact, begun = standbys[0].name, relation.contact(project.records), time.time()
     with cluster.connected(name) as session:
         session.answer_seconds = 60

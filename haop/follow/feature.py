@@ -14,6 +14,7 @@ from haop.engines.base import EventCallback
 from haop.errors import HaopError, Refused
 from haop.model.config.sidecar import LINK
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.settings import FOLLOWER
 from haop.model.status import ClusterStatus
@@ -132,5 +133,9 @@ def require_guard_service(cluster: Cluster) -> None:
     project = cluster.project
     if not project.spec.guard_is_service:
         why = project.placement.no_service if project.spec.guard.enabled and project.spec.guard.service else None
-        hint = "remove that cause; then: haop up" if why else "set enabled and service to true under [guard]; haop up"
+        hint = (
+            Hint("remove that cause; then: haop up", "up")
+            if why
+            else Hint("set enabled and service to true under [guard]; haop up", "up")
+        )
         raise Refused(f"a second machine needs the guard as a service{f', but {why}' if why else ''}", hint=hint)

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
+from haop.model.hint import Hint, only_up
 from haop.model.lsn import Lsn
 from haop.model.server import version
 from haop.model.status import history_includes
@@ -43,7 +44,7 @@ def outdated(own: Relation, changes: Sequence[str]) -> Finding:
         code="follower-outdated",
         severity=Severity.WARNING,
         message=f"{own.peer} has changed settings or passwords: {', '.join(changes)}",
-        hint="take them over: haop up",
+        hint=only_up("take them over"),
     )
 
 
@@ -124,14 +125,15 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
         yield Finding(code="follower-broken", severity=Severity.WARNING, message=message, hint="wait for it")
     elif not follower.position:
         if is_lasting and not follows:
-            yield broken("its server does not answer, or has older passwords", "haop up")
+            yield broken("its server does not answer, or has older passwords", only_up())
     elif why := why_not_streaming(source.position, follower.position):
         is_same = source.position.system == follower.position.system
         rescue = f"if only the follower has your data: {ACCEPT_LOSS}; else " if why == _OTHER_DATABASE else ""
-        yield broken(why, f"{rescue}clone it again: {f'haop rebuild {first_node}' if is_same else again}")
+        clone = Hint(f"haop rebuild {first_node}", "rebuild") if is_same else again
+        yield broken(why, f"{rescue}clone it again: " + clone)
     elif not follower.position.is_streaming:
         if is_lasting:
-            yield broken("it is not streaming", "haop up; see why: haop logs --level warning")
+            yield broken("it is not streaming", Hint("haop up; see why: haop logs --level warning", "up"))
     elif (contact.lag_seconds or 0) > (
         _REPORTS_SECONDS if (contact.lag_bytes or 0) > LAGGING_BYTES else LAGGING_SECONDS
     ):
@@ -149,7 +151,10 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
 
 
 def _no_primary(own: Relation, source: Report) -> Iterator[Finding]:
-    message, hint = f"{own.peer} has no primary", f"repair it there: haop up; if that fails, here: {ACCEPT_LOSS}"
+    message, hint = (
+        f"{own.peer} has no primary",
+        Hint(f"repair it there: haop up; if that fails, here: {ACCEPT_LOSS}", "up"),
+    )
     if source.stage is Stage.YIELDED:
         message, hint = f"{own.peer} has stopped for a hand-over that is not complete", "complete it: haop promote"
     yield Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint)

@@ -22,6 +22,7 @@ from haop.follow.config import PORT, RECORDS
 from haop.follow.exchange import INTERVAL_SECONDS, Exchange
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.config.sidecar import LINK_ADDRESS
+from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.project import relation
 from haop.project.relation import Relation, Stage
@@ -126,7 +127,9 @@ class Link:
                 if request.get("must_follow"):
                     await asyncio.to_thread(self._require_route_back)
                 return dict(await self._ask_guard(request))
-        raise Refused("the two machines have different versions of haop", hint="install the same one; then: haop up")
+        raise Refused(
+            "the two machines have different versions of haop", hint=Hint("install the same one; then: haop up", "up")
+        )
 
     def _concede(self, term: int) -> Mapping[str, Any]:
         """The other cluster takes back the writes that it has yielded: a promotion that has begun here must fail."""
@@ -142,7 +145,9 @@ class Link:
         except ConnectionFailed as error:
             raise Refused(
                 f"it cannot reach this machine, so it could not follow it ({error.message})",
-                hint="open or forward the port under [follow] here; there, set peer under [follow], then: haop up",
+                hint=Hint(
+                    "open or forward the port under [follow] here; there, set peer under [follow], then: haop up", "up"
+                ),
             ) from error
 
     async def _ask_guard(self, request: Mapping[str, Any]) -> Any:
@@ -153,7 +158,7 @@ class Link:
                 writer.write(channel.line(request))
                 return channel.parsed(await reader.readline())
         except OSError as error:
-            raise Refused("its guard does not answer", hint="there: haop up") from error
+            raise Refused("its guard does not answer", hint=only_up("there")) from error
 
 
 async def _relay(*directions: tuple[_Reader, _Writer]) -> None:

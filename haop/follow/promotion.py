@@ -17,6 +17,7 @@ from haop.follow import channel, configuration, findings, follower
 from haop.follow.config import link_of
 from haop.follow.findings import ACCEPT_LOSS
 from haop.model.config.sidecar import LINK
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import Reachable
@@ -59,7 +60,11 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     """
     project = cluster.project
     if not (own := relation.read(project.records)):
-        hint = "while the primary works: haop switchover NODE; after it has failed: haop failover NODE"
+        hint = Hint(
+            "while the primary works: haop switchover NODE; after it has failed: haop failover NODE",
+            "failover",
+            "switchover",
+        )
         raise Refused("this cluster follows no other machine", hint=hint)
     if own.stage.claims_writes:
         line = f"this machine takes the writes already; to move them, run haop promote on {own.peer}"
@@ -73,7 +78,10 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     except ConnectionFailed as error:
         return _plan_alone(project, own, error.message, accept_loss=accept_loss)
     except Refused as error:
-        raise Refused(error.message, hint=f"{error.hint}; or switch {own.peer} off, then: {ACCEPT_LOSS}") from error
+        raise Refused(
+            error.message,
+            hint=Hint(f"{error.hint}; or switch {own.peer} off, then: {ACCEPT_LOSS}", includes=[error.hint]),
+        ) from error
     if (obstacle := _obstacle(cluster, own, answer)) and not accept_loss:
         raise obstacle
     lines = [f"{own.peer} stops, and then follows this machine; no commit is lost"]
@@ -167,7 +175,7 @@ def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Ref
     """Why a planned hand-over cannot begin."""
     anyway = f"to go on without the commits that only {own.peer} has: {ACCEPT_LOSS}"
     if not answer["primary"]:
-        refusal = Refused(f"{own.peer} has no primary", hint=f"repair it there: haop up; {anyway}")
+        refusal = Refused(f"{own.peer} has no primary", hint=Hint(f"repair it there: haop up; {anyway}", "up"))
         return None if answer["has_yielded"] else refusal
     node = cluster.engine.observe().nodes[0]
     server = node.server if isinstance(node, Reachable) else None

@@ -8,6 +8,7 @@ from haop import project
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.follow import divergence, ending, follower, setup, supervision
+from haop.model.hint import Hint
 from haop.operations.status import Assessment
 from haop.project import relation
 from haop.project.relation import Relation, Stage
@@ -79,7 +80,7 @@ def stop(cluster: Cluster, operator: Operator) -> tuple[str | None, bool]:
 
 def plan_rebuild(cluster: Cluster, node: str, *, with_backup: bool) -> str:
     if with_backup:
-        raise Refused("a follower has no backups", hint=f"haop rebuild {node}")
+        raise Refused("a follower has no backups", hint=Hint(f"haop rebuild {node}", "rebuild"))
     return follower.plan_rebuild(cluster, node)
 
 

@@ -15,6 +15,7 @@ from haop.errors import HaopError, Refused
 from haop.follow import channel, configuration, divergence
 from haop.follow.follower import stop_resting
 from haop.follow.link import GUARD_SOCKET
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.postgres import control
@@ -169,7 +170,9 @@ def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[
     assert runtime.data
     primary = cluster.engine.observe().primary
     if not (primary or accept_loss or before.stage is Stage.YIELDED):
-        raise Refused("it has no primary", hint="repair it there: haop up; or here: haop promote --accept-loss")
+        raise Refused(
+            "it has no primary", hint=Hint("repair it there: haop up; or here: haop promote --accept-loss", "up")
+        )
 
     def yielded(own: Relation) -> Relation:
         if own.stage is not Stage.SOURCE:

@@ -218,7 +218,7 @@ class Actions:
         subject = f"{what} {node}" if node else what
         if not self._problems.report(subject, describe_error(error), ttl=_FAILURE_SHOWN_SECONDS):
             return
-        hint = f" ({error.hint})" if isinstance(error, HaopError) and error.hint else ""
+        advice = f" ({error.hint})" if isinstance(error, HaopError) and error.hint else ""
         _LOG.warning("%s: %s%s", subject, describe_error(error), hint, exc_info=None if is_expected(error) else error)
         if what != FailOver.what:  # a failover is recorded with its times
             self._record(f"guard {what}", "failed", node, describe_error(error), time.monotonic())

@@ -9,6 +9,7 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.guard import boot, cron, process
 from haop.model.config import limits
+from haop.model.hint import only_up
 from haop.model.service import State
 from haop.project import Event, guard_hold
 
@@ -40,7 +41,7 @@ def overview(cluster: Cluster) -> Overview:
     cron.verify(project)
     starter, remedy = boot.starter(project), "haop guard install"
     if starter == "docker" and cluster.runtime.state("guard").state is not State.RUNNING:
-        starter, remedy = None, "haop up"  # Docker does not start a container that was stopped
+        starter, remedy = None, only_up()  # Docker does not start a container that was stopped
     return Overview(guard, state, stalled, idle_reason, events, starter, remedy)
 
 

@@ -9,6 +9,7 @@ from haop.cluster.feature import Feature
 from haop.errors import HaopError
 from haop.guard import application_stack, boot, cron, own_container, process, service
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
 from haop.project import guard_hold
@@ -96,7 +97,7 @@ class GuardFeature(Feature):
                 code="guard-absent",
                 severity=Severity.WARNING,
                 message="guard not running: no automatic failover",
-                hint="start it: haop up",
+                hint=only_up("start it"),
             )
             return
         if problem := process.runtime_problem(cluster.project, guard):
@@ -104,24 +105,29 @@ class GuardFeature(Feature):
                 code="guard-no-runtime",
                 severity=Severity.ERROR,
                 message=f"the guard cannot fence or start nodes, so it cannot fail over: {problem}",
-                hint=f"start Docker if it is stopped; else replace the guard: haop up; its log: {service.LOG_HINT}"
+                hint=Hint(
+                    f"start Docker if it is stopped; else replace the guard: haop up; its log: {service.LOG_HINT}", "up"
+                )
                 if guard.is_service
-                else "restart it with this shell's environment: haop up; "
-                "under systemd: haop guard uninstall, then haop guard install",
+                else Hint(
+                    "restart it with this shell's environment: haop up; "
+                    "under systemd: haop guard uninstall, then haop guard install",
+                    "up",
+                ),
             )
         if process.runs_older_code(guard):
             yield Finding(
                 code="guard-outdated",
                 severity=Severity.INFO,
                 message=f"the guard runs older code than this command (process {guard.pid}, since {guard.since})",
-                hint="restart it: haop up" + ("" if guard.is_service else "; under systemd: haop guard install"),
+                hint=only_up("restart it") + ("" if guard.is_service else "; under systemd: haop guard install"),
             )
         if why := process.stalled(cluster.project, guard):
             yield Finding(
                 code="guard-stalled",
                 severity=Severity.WARNING,
                 message=f"guard not working: {why}",
-                hint="replace it: haop up",
+                hint=only_up("replace it"),
             )
         else:
             yield from _paused(cluster)
@@ -180,7 +186,7 @@ def _held(cluster: Cluster) -> Iterator[Finding]:
     since, now = datetime.fromisoformat(holder.since), SYSTEM_CLOCK.now()
     is_suspended = pids.is_stopped(holder.pid)
     if is_suspended or (now - since).total_seconds() > _HELD_SECONDS:
-        if_slow = f"wait if its terminal shows progress; if it hangs: kill -9 {holder.pid}, then: haop up"
+        if_slow = Hint(f"wait if its terminal shows progress; if it hangs: kill -9 {holder.pid}, then: haop up", "up")
         yield Finding(
             code="guard-held",
             severity=Severity.WARNING,

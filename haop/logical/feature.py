@@ -13,6 +13,7 @@ from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.logical import findings
 from haop.logical.watcher import keeper_settings
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.postgres.connection import connected, query
 from haop.project import Project, replacement
@@ -103,7 +104,10 @@ class LogicalFeature(Feature):
             return
         for finding in findings.left_behind(spec, primary, [servers.get(switch.new, Server(name=switch.new))]):
             if spec.logical and primary.waits_for is not None:
-                hint = f"the switchover waits up to {_COPY_SECONDS:g} s for the copy, unless --force; {finding.hint}"
+                hint = Hint(
+                    f"the switchover waits up to {_COPY_SECONDS:g} s for the copy, unless --force; {finding.hint}",
+                    includes=[finding.hint],
+                )
                 yield replace(finding, hint=hint)
             else:
                 yield replace(finding, severity=Severity.WARNING)
@@ -129,7 +133,9 @@ class LogicalFeature(Feature):
                     except DeadlineExceeded as error:
                         raise Refused(
                             f"switchover not started: the logical slots {', '.join(missing())} would be lost",
-                            hint="see why: haop status; to leave them behind: haop switchover --force",
+                            hint=Hint(
+                                "see why: haop status; to leave them behind: haop switchover --force", "switchover"
+                            ),
                         ) from error
             primary, standbys = candidates()
             for standby in standbys if primary and primary.slots else ():

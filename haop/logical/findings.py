@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from haop.agent.slots import Server, next_record, standbys_to_wait_for
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
+from haop.model.hint import only_up
 
 _ANEW = "copy the consumer's data anew, with a new slot"
 
@@ -62,12 +63,14 @@ def _obstacle(spec: ClusterSpec, primary: Server, name: str) -> tuple[str, str]:
     if primary.waits_for is None:
         return "standbys copy slots only from PostgreSQL 17 on", f"after a promotion, {_ANEW}"
     if not spec.logical:
-        return "haop.toml does not ask for it", 'set wal_level = "logical" under [postgres.parameters], then haop up'
+        return "haop.toml does not ask for it", Hint(
+            'set wal_level = "logical" under [postgres.parameters], then haop up', "up"
+        )
     for setting in ("sync_replication_slots", "hot_standby_feedback"):
         if spec.parameters.get(setting, "on").lower() in {"off", "false", "no", "0"}:
-            return f"{setting} is off", "remove it from haop.toml, then haop up"
+            return f"{setting} is off", Hint("remove it from haop.toml, then haop up", "up")
     if not primary.slots[name].failover:
-        return "it is no failover slot yet", "haop up makes it one"
+        return "it is no failover slot yet", Hint("haop up makes it one", "up")
     return (
         "its copy is ready once the consumer has confirmed the latest changes",
         f"let the consumer run; if it is gone for good: SELECT pg_drop_replication_slot('{name}')",
@@ -85,6 +88,6 @@ def waiting(spec: ClusterSpec, primary: Server) -> Iterator[Finding]:
             code="logical-consumers-wait",
             severity=Severity.WARNING,
             message=f"logical consumers get no changes: they wait for {names}, which does not stream",
-            hint=f"start {names}: haop up"
+            hint=only_up(f"start {names}")
             + ("" if is_fixed else "; if it cannot start, that lets them go on without it"),
         )

@@ -6,6 +6,7 @@ from pathlib import PurePosixPath
 from haop.errors import Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.server import AbsolutePath
 from haop.model.status import ClusterStatus, Reachable
 
@@ -60,7 +61,7 @@ def _setting(spec: ClusterSpec, nodes: Sequence[str], entry: AbsolutePath) -> Fi
         code="path-outside",
         severity=Severity.WARNING,
         message=f"{entry.name} is {entry.path} on {', '.join(nodes)}, outside the node's own folder: {_risk(spec)}",
-        hint=f"ALTER SYSTEM RESET {entry.name}, or remove it from haop.toml; then haop up",
+        hint=Hint(f"ALTER SYSTEM RESET {entry.name}, or remove it from haop.toml; then haop up", "up"),
     )
 
 
@@ -72,7 +73,7 @@ def _tablespace(spec: ClusterSpec, nodes: Sequence[str], entry: AbsolutePath) ->
         first = (
             ""
             if spec.deployment.in_containers
-            else "first stop the standbys (haop restart NODE refuses to start them again); "
+            else Hint("first stop the standbys (haop restart NODE refuses to start them again); ", "restart")
         )
         hint = first + _MOVE.format(entry.name)
     else:

@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint, only_up
 from haop.model.server import Role, Server, version
 from haop.model.service import Problem, ServiceState, State, start_hint
 from haop.model.settings import ARCHIVE, quorum
@@ -37,9 +38,10 @@ class Health(StrEnum):
     TWO_PRIMARIES = "two primaries"
 
 
-SILENT_HOST = (
+SILENT_HOST = Hint(
     "check its host; it may be running there. If the host is lost: write a new machine into its table of haop.toml, "
-    "then: haop up --prune"
+    "then: haop up --prune",
+    "up",
 )
 
 
@@ -79,7 +81,10 @@ def _fences(status: ClusterStatus) -> Iterator[Finding]:
             severity=Severity.ERROR,
             node=node.name,
             message=f"{node.name} is fenced, but {problem}: {node.service.intruder}",
-            hint=f"stop it and make {node.name} a standby: haop rejoin {node.name} (discards the writes it accepted)",
+            hint=Hint(
+                f"stop it and make {node.name} a standby: haop rejoin {node.name} (discards the writes it accepted)",
+                "rejoin",
+            ),
         )
 
 
@@ -101,15 +106,25 @@ def _primaries(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             severity=Severity.ERROR,
             message="no node accepts writes",
             hint=("Patroni may promote a standby within a minute; else " if spec.hosts else "")
-            + "start the stopped nodes: haop up; if the primary's machine or disk is lost: haop failover",
+            + Hint(
+                "start the stopped nodes: haop up; if the primary's machine or disk is lost: haop failover",
+                "failover",
+                "up",
+            ),
         )
     elif not primaries:
-        yield Finding(code="no-primary", severity=Severity.ERROR, message="no node answers", hint="haop up")
+        yield Finding(code="no-primary", severity=Severity.ERROR, message="no node answers", hint=only_up())
     elif len(primaries) > 1:
         ahead, behind = primaries[-1], primaries[0]
-        hint = f"{ahead.name} is ahead; make {behind.name} a standby: haop rejoin {behind.name} (discards its writes)"
+        hint = Hint(
+            f"{ahead.name} is ahead; make {behind.name} a standby: haop rejoin {behind.name} (discards its writes)",
+            "rejoin",
+        )
         if ahead.server.timeline == behind.server.timeline:  # then WAL positions are not comparable
-            hint = "neither is ahead: find out which node clients write to; make the other a standby: haop rejoin NODE"
+            hint = Hint(
+                "neither is ahead: find out which node clients write to; make the other a standby: haop rejoin NODE",
+                "rejoin",
+            )
         message = ", ".join(f"{node.name} (timeline {node.server.timeline})" for node in primaries)
         message = f"more than one node accepts writes: {message}"
         yield Finding(code="two-primaries", severity=Severity.ERROR, message=message, hint=hint)
@@ -123,7 +138,10 @@ def missing_files(services: Mapping[str, ServiceState]) -> tuple[str, str] | Non
     folder = services[names[0]].origin
     return (
         f"{' and '.join(names)} cannot be restarted: their files in {folder}/.haop are gone",
-        "move the project's folder back, or restore its .env and .haop; or, with an outage: haop down, haop up",
+        Hint(
+            "move the project's folder back, or restore its .env and .haop; or, with an outage: haop down, haop up",
+            "up",
+        ),
     )
 
 
@@ -156,7 +174,9 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             code="foreign-node",
             severity=Severity.ERROR,
             message="the nodes belong to different clusters: their system identifiers differ",
-            hint=f"find out which node has the wrong data; {_removal_hint(spec)}; then clone it again: haop up",
+            hint=Hint(
+                f"find out which node has the wrong data; {_removal_hint(spec)}; then clone it again: haop up", "up"
+            ),
         )
     if without := [node.name for node in nodes if not node.server.checksums]:
         # An adopted database may have none: wal_log_hints lets pg_rewind work without them.
@@ -166,7 +186,7 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             code="checksums-off",
             severity=severity,
             message=f"no data checksums on {', '.join(without)}",
-            hint="haop down; pg_checksums --enable on every node's data directory; haop up",
+            hint=Hint("haop down; pg_checksums --enable on every node's data directory; haop up", "up"),
         )
 
 
@@ -188,7 +208,7 @@ def _durability(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             "WAL archiving has stopped; commits are blocked (zero_loss) until it resumes or the guard releases them"
         )
     if spec.zero_loss and problem:
-        hint = "haop up; if the archive cannot receive: haop logs --node backup"
+        hint = Hint("haop up; if the archive cannot receive: haop logs --node backup", "up")
         yield Finding(code="zero-loss-off", severity=Severity.ERROR, message=problem, node="backup", hint=hint)
     if spec.durability is Durability.SYNC:
         yield from _sync(spec, primary)
@@ -212,16 +232,16 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
             severity=Severity.ERROR if spec.sync_strict else Severity.WARNING,
             node=primary.name,
             message="durability is sync, but synchronous_standby_names is empty: commits are on the primary only",
-            hint="start the standbys and set it: haop up",
+            hint=only_up("start the standbys and set it"),
         )
     elif not sync_nodes(spec, primary.server):
         effect = "commits are blocked"
         # Patroni's strict mode waits for "*", which is any receiver of WAL.
         if spec.hosts and (others := ", ".join(sorted(primary.server.sync_standbys))):
             effect = f"only {others} confirms commits, which is not a node: a failover would lose them"
-        hint = "start a standby: haop up"
+        hint = only_up("start a standby")
         if spec.sync_strict:
-            hint += "; to go on with one copy: remove sync_strict from haop.toml, then haop up"
+            hint += Hint("; to go on with one copy: remove sync_strict from haop.toml, then haop up", "up")
         yield Finding(
             code="sync-unsatisfied",
             severity=Severity.ERROR,
@@ -293,15 +313,19 @@ def _unreachable(node: Unreachable) -> Finding:
         )
     match node.service:
         case service if service.needs_rebuild:
-            hint = f"pg_rewind cannot repair its data; clone it again: haop rebuild {node.name}"
+            hint = Hint(f"pg_rewind cannot repair its data; clone it again: haop rebuild {node.name}", "rebuild")
         case service if service.fenced:
-            hint = f"the guard makes it a standby; if the guard is off: haop rejoin {node.name}"
+            hint = Hint(f"the guard makes it a standby; if the guard is off: haop rejoin {node.name}", "rejoin")
         case service if service.state is State.PAUSED:
-            hint = "it is paused; resume it: haop up; or, if it is the primary, replace it: haop failover"
+            hint = Hint(
+                "it is paused; resume it: haop up; or, if it is the primary, replace it: haop failover",
+                "failover",
+                "up",
+            )
         case service if service.state is State.RUNNING:
             hint = f"read its log: haop logs --node {node.name}"
         case service:
-            hint = SILENT_HOST if service.state is State.UNKNOWN else "haop up"
+            hint = SILENT_HOST if service.state is State.UNKNOWN else only_up()
     hint = start_hint(node.service.problem, hint)
     return Finding(
         code="fenced" if node.service.fenced else "unreachable",
@@ -325,8 +349,11 @@ def _standby(status: ClusterStatus, node: Reachable, spec: NodeSpec) -> Iterator
             severity=Severity.ERROR,
             node=name,
             message=f"{name} cannot follow the primary: {diverged}",
-            hint=f"{name} may be the only copy of its last commits: first save what you need (haop psql {name}); "
-            f"only then discard them: haop rejoin {name}",
+            hint=Hint(
+                f"{name} may be the only copy of its last commits: first save what you need (haop psql {name}); "
+                f"only then discard them: haop rejoin {name}",
+                "rejoin",
+            ),
         )
     elif (is_lost := not status.streams(name) and slot and slot.wal_status == "lost") or status.lacks_wal(name):
         yield Finding(
@@ -334,7 +361,7 @@ def _standby(status: ClusterStatus, node: Reachable, spec: NodeSpec) -> Iterator
             severity=Severity.ERROR,
             node=name,
             message=f"the primary no longer has the WAL that {name} needs{' (its slot is lost)' if is_lost else ''}",
-            hint=f"clone it again: haop rebuild {name}",
+            hint=Hint(f"clone it again: haop rebuild {name}", "rebuild"),
         )
     elif waits := status.replay_hold(name):
         paused = node.server.replay_paused
@@ -380,7 +407,8 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
         return
     slot = status.slot(node.slot)
     needs_rebuild = status.node(node.name).service.needs_rebuild or status.lacks_wal(node.name)
-    command = f"haop rebuild {node.name}" if needs_rebuild else "haop up"
+    purpose = f"bring {node.name} back"
+    bring_back = Hint(f"{purpose}: haop rebuild {node.name}", "rebuild") if needs_rebuild else only_up(purpose)
     is_silent = status.node(node.name).service.state is State.UNKNOWN
     if slot is None:
         yield Finding(
@@ -388,7 +416,7 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
             severity=Severity.WARNING,
             node=node.name,
             message=f"{status.primary.name} has no slot for {node.name}: WAL it needs may be removed",
-            hint="haop up",
+            hint=only_up(),
         )
     elif slot.wal_status == "lost":
         yield Finding(
@@ -396,7 +424,7 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
             severity=Severity.ERROR,
             node=node.name,
             message=f"the replication slot of {node.name} is lost: it fell behind by more than max_slot_wal_keep_size",
-            hint=SILENT_HOST if is_silent else f"clone it again: haop rebuild {node.name}",
+            hint=SILENT_HOST if is_silent else Hint(f"clone it again: haop rebuild {node.name}", "rebuild"),
         )
     elif not slot.active and not status.replay_hold(node.name):
         yield Finding(
@@ -404,7 +432,7 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
             severity=Severity.WARNING,
             node=node.name,
             message=f"the replication slot of {node.name} is inactive; it retains {size(slot.retained_bytes)} of WAL",
-            hint=SILENT_HOST if is_silent else f"bring {node.name} back: {command}",
+            hint=SILENT_HOST if is_silent else bring_back,
         )
 
 
@@ -427,14 +455,16 @@ def _memory(services: Mapping[str, ServiceState], nodes: set[str]) -> Iterator[F
         if service.problem is Problem.OUT_OF_MEMORY:
             is_running = service.state is State.RUNNING
             limit = (
-                "raise compose.memory in haop.toml, then haop up --yes; or" if name in nodes else "raise its limit, or"
+                Hint("raise compose.memory in haop.toml, then haop up --yes; or", "up")
+                if name in nodes
+                else "raise its limit, or"
             )
             yield Finding(
                 code="out-of-memory",
                 severity=Severity.INFO if is_running else Severity.ERROR,
                 node=name,
                 message=f"{name} ran out of memory and was killed" + ("; it is running again" if is_running else ""),
-                hint=f"{limit} lower shared_buffers, work_mem or max_connections",
+                hint=Hint(f"{limit} lower shared_buffers, work_mem or max_connections", includes=[limit]),
             )
 
 
@@ -446,7 +476,7 @@ def _disconnected(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
                 severity=Severity.ERROR,
                 node=name,
                 message=f"{name} is {service.remark}",
-                hint="connect it again: haop up",
+                hint=only_up("connect it again"),
             )
 
 
@@ -459,7 +489,7 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
             code="images-differ",
             severity=Severity.WARNING,
             message=f"the nodes run different images: {names}",
-            hint="recreate the containers: haop down; haop up",
+            hint=Hint("recreate the containers: haop down; haop up", "up"),
         )
 
 
@@ -478,11 +508,13 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             log = (
                 f"haop logs --node {name}" if spec.sidecars[name].logs_as_node else f"docker logs {spec.name}-{name}-1"
             )
-            hint = f"see why it stopped: {log}; start it: haop up"
+            hint = Hint(f"see why it stopped: {log}; start it: haop up", "up")
             if service.state is State.UNKNOWN:
                 hint = SILENT_HOST
             elif guest := spec.sidecars[name].guest_of:
-                hint = f"in your folder: docker compose up --detach {guest}; if that fails: haop adopt {guest}"
+                hint = Hint(
+                    f"in your folder: docker compose up --detach {guest}; if that fails: haop adopt {guest}", "adopt"
+                )
             hint = start_hint(service.problem, hint)
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own
@@ -496,13 +528,17 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
 
 
 def not_mounted(spec: ClusterSpec, name: str, folder: str) -> Finding:
-    then = f"{name} then starts by itself" if spec.hosts or spec.guard.enabled else "then: haop up"
+    then = f"{name} then starts by itself" if spec.hosts or spec.guard.enabled else Hint("then: haop up", "up")
     return Finding(
         code="addon-down",
         severity=Severity.WARNING,
         node=name,
         message=f"{name} is stopped: the disk of {folder} is not mounted, or that folder is gone",
-        hint=f"mount it; {then}. If the disk is lost, name another folder in haop.toml, then: haop up",
+        hint=Hint(
+            f"mount it; {then}. If the disk is lost, name another folder in haop.toml, then: haop up",
+            "up",
+            includes=[then],
+        ),
     )
 
 

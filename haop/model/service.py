@@ -6,6 +6,8 @@ from datetime import datetime
 from enum import StrEnum
 from pathlib import Path, PurePosixPath
 
+from haop.model.hint import Hint
+
 
 class Kind(StrEnum):
     """The kind of a service."""
@@ -136,7 +138,7 @@ def start_hint(problem: Problem | None, hint: str) -> str:
     >>> start_hint(Problem.RULES_REMOVED, "haop up"), start_hint(None, "haop up")
     ('restart Docker; then haop up', 'haop up')
     """
-    return f"{_BEFORE_A_START[problem]}; then {hint}" if problem in _BEFORE_A_START else hint
+    return Hint(f"{_BEFORE_A_START[problem]}; then {hint}", includes=[hint]) if problem in _BEFORE_A_START else hint
 
 
 @dataclass(frozen=True, slots=True)

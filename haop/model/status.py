@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import TypeAlias
 
 from haop.errors import Degraded, HaopError, NoPrimary, Refused
+from haop.model.hint import Hint
 from haop.model.history import History, order
 from haop.model.lsn import Lsn
 from haop.model.server import Fork, Role, Sender, Server, Slot
@@ -288,10 +289,15 @@ def remedy(node: Unreachable) -> str:
             "Docker's networks: haop explain port-blocked"
         )
     if node.code == FULL:
-        return f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions"
+        return Hint(
+            f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions",
+            "restart",
+        )
     if "pg_hba.conf" in node.reason:  # its SQLSTATE is also that of other refusals; only this hint depends on the text
-        return "admit this machine: haop up; over several hosts, if it stays, add that address to [patroni] allow"
-    return f"see why: haop logs --node {node.name}; if its password is not the one in .env: haop up"
+        return Hint(
+            "admit this machine: haop up; over several hosts, if it stays, add that address to [patroni] allow", "up"
+        )
+    return Hint(f"see why: haop logs --node {node.name}; if its password is not the one in .env: haop up", "up")
 
 
 def no_primary_error(status: ClusterStatus, message: str, hint: str) -> HaopError:
@@ -305,5 +311,7 @@ def put_back_error(node: str) -> Refused:
     """Neither the files that an owner has put into a node's volume nor the cluster's data are overruled."""
     return Refused(
         f"other files were put into the volume of {node}; they and the data of the other nodes are kept",
-        hint="go on from these files: haop adopt --use-files; or delete them: haop adopt --discard-files",
+        hint=Hint(
+            "go on from these files: haop adopt --use-files; or delete them: haop adopt --discard-files", "adopt"
+        ),
     )

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.guard import process
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.monitoring import delivery, messages, stored
 from haop.monitoring.config import addresses_digest, service_name
@@ -38,7 +39,7 @@ def require_configured(cluster: Cluster) -> None:
     """
     urls, is_in_container = delivery.addresses(cluster.secrets.values), service_name(cluster.project.spec)
     if not (cluster.project.spec.notify or is_in_container):
-        raise Refused("this cluster sends no notifications", hint="add [notify] to haop.toml, then haop up")
+        raise Refused("this cluster sends no notifications", hint=Hint("add [notify] to haop.toml, then haop up", "up"))
     if not is_in_container:
         delivery.recipients(urls)
 

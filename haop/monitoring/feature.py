@@ -12,6 +12,7 @@ from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import EXPORTER, derived_password
 from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.monitoring import planned_stop, stored
 from haop.monitoring.config import INSTALL_APPRISE, SOCKET, STATE_FILE, Monitoring, Notify, service_name
@@ -107,5 +108,5 @@ def _unreachable(state: Mapping[str, Any]) -> Iterator[Finding]:
             code="nobody-told",
             severity=Severity.INFO,
             message=f"{whom}: {NOTIFY_URLS}: {'; '.join(problems)}",
-            hint=f"correct it in .env, then: haop up; haop notify test; {EXAMPLES}",
+            hint=Hint(f"correct it in .env, then: haop up; haop notify test; {EXAMPLES}", "up"),
         )

@@ -28,6 +28,7 @@ from haop.model.config.hosts import WATCHER, HostSpec, ports_on
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import SILENT_HOST
+from haop.model.hint import only_up
 from haop.model.service import DiskFacts, LogLine, Service, ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.monitoring.config import CLIENT_FILES
@@ -132,7 +133,7 @@ class ReportedRuntime(HostsRuntime):
                 severity=Severity.ERROR,
                 node=f"{WATCHER}{host}",
                 message=f"the watcher of {host} does not report: the disks and services of that host are not monitored",
-                hint="haop up",
+                hint=only_up(),
             )
 
     def silent_hosts(self) -> list[HostSpec]:

@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple
 
 from haop import catalogue
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.text import elapsed, one_line, shortened
 from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, SOURCE_LOST, TEST, Alert, alert_of
 from haop.monitoring.observation import Observation
@@ -186,7 +187,7 @@ def _writes_to_primary(seen: Observation) -> Writes:
             return Writes(f"fail through {finding.node}; {seen.primary} is the primary", _remedy(finding), finding)
         return Writes(f"fail: {finding.message}", _remedy(finding), finding)
     if seen.commits_wait:
-        hint = "bring a standby back: haop up; if commits still wait: haop status"
+        hint = Hint("bring a standby back: haop up; if commits still wait: haop status", "up")
         cause = next((each for each in seen.findings if each.code == "sync-unsatisfied"), None)
         return Writes(f"wait for a synchronous standby; {seen.primary} is the primary", hint, cause)
     if finding := next((each for each in seen.unverified if _stops_writes(each, seen)), None):

@@ -8,6 +8,7 @@ from typing import Any
 
 from haop import catalogue
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.monitoring import messages
 from haop.monitoring.alerts import (
     BY_NAME,
@@ -69,7 +70,7 @@ class Tracker:
             code="guard-absent",
             severity=Severity.ERROR,
             message=f"no metrics, so the state of the cluster is unknown: {reason}",
-            hint="haop up; on one machine there is no automatic failover until then",
+            hint=Hint("haop up; on one machine there is no automatic failover until then", "up"),
         )
         seen = Observation(machine=self._last.machine, hosts=self._last.hosts, findings=(finding,))
         return [*self._changes(seen, now, clock)]

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from haop import project
 from haop.cluster import Cluster, command_lock
 from haop.errors import Refused
+from haop.model.hint import only_up
 from haop.move import hand_over, services, successor
 from haop.operations.init import ALLOW_REMARK, InitOptions
 from haop.operations.status import Assessment
@@ -131,6 +132,6 @@ def _counterpart(cluster: Cluster) -> Cluster:
     """The successor of this cluster, or the source cluster that this one is a copy of."""
     departure, arrival = moved.departure(cluster.project), moved.arrival(cluster.project)
     if not (departure or arrival):
-        hint = "run it in the folder of the cluster to return to" if cluster.project.spec.hosts else "haop up"
+        hint = "run it in the folder of the cluster to return to" if cluster.project.spec.hosts else only_up()
         raise Refused("this cluster has not moved", hint=hint)
     return Cluster.of(project.load(Path(departure.to if departure else arrival.origin if arrival else "")))

@@ -15,6 +15,7 @@ from haop.errors import BadConfiguration, ConnectionFailed, DeadlineExceeded, Ha
 from haop.model.config.databases import DatabaseSpec
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.config.table import nearest
+from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus, no_primary_error
 from haop.postgres import declared, replication, roles
@@ -83,7 +84,7 @@ def _session(cluster: Cluster, primary: Endpoint, database: str, **settings: str
             link.execute("SET search_path = pg_catalog; SET synchronous_commit = local")  # a standby may be missing
             yield link
     except ConnectionFailed as error:
-        hint = "remove the cause, then: haop up; the details: haop logs"
+        hint = Hint("remove the cause, then: haop up; the details: haop logs", "up")
         raise HaopError(f"cannot set up what {CONFIG} declares: {error.message}", hint=hint) from error
 
 
@@ -108,8 +109,11 @@ def _require_owners(spec: ClusterSpec, link: BoundedConnection) -> None:
         if (owner := owners.get(database.name, database.owner)) != database.owner:
             raise Refused(
                 f"the database {database.name} exists, and belongs to {owner}, not to {database.owner}",
-                hint=f"correct or remove it in {CONFIG}; or declare only the role, under [[roles]], run haop up, "
-                f'and in haop psql --superuser: ALTER DATABASE "{database.name}" OWNER TO "{database.owner}"',
+                hint=Hint(
+                    f"correct or remove it in {CONFIG}; or declare only the role, under [[roles]], run haop up, "
+                    f'and in haop psql --superuser: ALTER DATABASE "{database.name}" OWNER TO "{database.owner}"',
+                    "up",
+                ),
             )
 
 
@@ -122,14 +126,16 @@ def _require_extensions(spec: ClusterSpec, link: BoundedConnection) -> None:
             where, remedy = f"the image {node_image(spec)}", "set image under [compose] to one that has it"
         raise Refused(
             f"{where} has no extension '{name}'{nearest(name, available)}",
-            hint=f"correct the name in {CONFIG}, or {remedy}; then: haop up --yes",
+            hint=Hint(f"correct the name in {CONFIG}, or {remedy}; then: haop up --yes", "up"),
         )
     if lacking := [name for name in wanted if name in _PRELOADED and name not in loaded]:
         configured = _libraries(spec.parameters.get(_LIBRARIES, ""))
-        hint = "restart one node after the other: haop up --yes"
+        hint = Hint("restart one node after the other: haop up --yes", "up")
         if not set(lacking) <= set(configured):
             value = ",".join(dict.fromkeys((*(configured or loaded), *lacking)))
-            hint = f'set {_LIBRARIES} = "{value}" under [postgres.parameters] in {CONFIG}; then: haop up --yes'
+            hint = Hint(
+                f'set {_LIBRARIES} = "{value}" under [postgres.parameters] in {CONFIG}; then: haop up --yes', "up"
+            )
         raise Refused(f"the servers have started without {', '.join(lacking)} in {_LIBRARIES}", hint=hint)
 
 

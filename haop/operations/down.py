@@ -6,6 +6,7 @@ from haop.cluster import Cluster, adopted_volume, trends
 from haop.cluster.feature import features, stop_features
 from haop.errors import Refused
 from haop.model import external_files
+from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
 from haop.project import Project, guard_hold, intent, losses, moved, relation, replacement
@@ -113,5 +114,5 @@ def _check_adopted(cluster: Cluster) -> None:
         if engine.role_on_disk(name) is Role.STANDBY or runtime.state(name).fenced or newer:
             raise Refused(
                 f"{name} is not the primary: its adopted volume would be kept, but the newest data deleted",
-                hint=f"make it the primary first: haop up, then haop switchover --to {name}",
+                hint=Hint(f"make it the primary first: haop up, then haop switchover --to {name}", "switchover", "up"),
             )

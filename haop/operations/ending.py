@@ -12,6 +12,7 @@ from haop.cluster.feature import features
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
+from haop.model.hint import Hint
 from haop.operations import declared, restart, status
 from haop.project import replacement
 from haop.project.replacement import Failure, Replacement, Task
@@ -108,7 +109,10 @@ def _may_be_unfit(cluster: Cluster, name: str) -> bool:
 
 def _failed(record: Replacement, task: Task, error: HaopError | OSError) -> Replacement:
     message, hint = (error.message, error.hint or "") if isinstance(error, HaopError) else (str(error), "")
-    failure = Failure(message, hint if "haop up" in hint else f"{hint or 'remove the cause'}; then: haop up")
+    failure = Failure(
+        message,
+        hint if "haop up" in hint else Hint(f"{hint or 'remove the cause'}; then: haop up", "up", includes=[hint]),
+    )
     tasks = record.tasks if task in record.tasks else (*record.tasks, task)
     return replace(record, tasks=tasks, failures={**record.failures, task: failure})
 
@@ -121,7 +125,9 @@ def _routes(cluster: Cluster) -> Iterable[routes.Route]:
         code="application-refused",
         severity=Severity.ERROR,
         message=f"{spec.owner} cannot write to {spec.database} on the primary {primary.name}",
-        hint="apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser",
+        hint=Hint(
+            "apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser", "up"
+        ),
     )
     yield routes.Route(address=primary.endpoint, failure=failure)
     for feature in features():

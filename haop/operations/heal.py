@@ -2,6 +2,7 @@
 
 from haop.cluster import Cluster
 from haop.errors import Refused
+from haop.model.hint import Hint
 from haop.operations.up import up
 from haop.project import intent
 from haop.project.audit import audited
@@ -25,7 +26,7 @@ def repair_first(cluster: Cluster, operator: Operator) -> None:
         return
     question = _question(record.summary)
     if not (operator.assumes_yes or operator.can_answer):
-        hint = f"{record.remedy}, or --yes to do both"
+        hint = Hint(f"{record.remedy}, or --yes to do both", includes=[record.remedy])
         raise Refused(f"{question} Cannot ask: standard input is not a terminal.", hint=hint)
     operator.confirm(question)
     repair(cluster, operator)

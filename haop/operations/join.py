@@ -12,6 +12,7 @@ from haop.engines import primary_setup
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.config.table import nearest
+from haop.model.hint import Hint
 from haop.operations import render
 from haop.project import CONFIG, ENV, Project, applied, certificates, cluster_id, load, moved
 from haop.project.audit import record
@@ -89,7 +90,9 @@ def _choose(name: str | None, folder: Path) -> str:
 
 def _complete(root: Path, files: applied.Files, name: str) -> Joined:
     if not files:
-        hint = f"restore {ENV} and .haop from a backup; or write a new {ENV} from {ENV}.example, then: haop up"
+        hint = Hint(
+            f"restore {ENV} and .haop from a backup; or write a new {ENV} from {ENV}.example, then: haop up", "up"
+        )
         raise Refused(f"this machine has no applied copy of the cluster {name}", hint=hint)
     if (root / ENV).exists() and cluster_id((root / ENV).read_bytes()) != cluster_id(files[ENV]):
         raise Refused(
@@ -128,7 +131,9 @@ def _from_hosts(project: Project) -> Joined:
         except HaopError as error:
             reasons.append(error.message)
     if not found:
-        raise HaopError("; ".join(dict.fromkeys(reasons)), hint=f"copy {ENV} and .haop/tls from the folder of haop up")
+        raise HaopError(
+            "; ".join(dict.fromkeys(reasons)), hint=Hint(f"copy {ENV} and .haop/tls from the folder of haop up", "up")
+        )
     newest = max(found, key=lambda name: found[name].version)
     shared_files.write(project, found[newest])
     primary_setup.remember(project, project.secrets())

@@ -13,6 +13,7 @@ from haop.cluster import Cluster
 from haop.engines import blindness
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import commits_wait
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import blockage
 from haop.project import load, unfinished
@@ -53,7 +54,7 @@ class Outage:
 
     def remedy(self) -> str:
         """What to type while the database is down."""
-        return "remove the cause, then: haop up"
+        return Hint("remove the cause, then: haop up", "up")
 
     @contextmanager
     def ended_on_error(self, *unless: type[Exception]) -> Iterator[None]:

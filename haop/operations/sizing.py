@@ -12,6 +12,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.sizing import Machine
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.text import size
 from haop.model.values import parse_size
 
@@ -76,7 +77,7 @@ def _shared_buffers(spec: ClusterSpec) -> int:
 
 def _hint(spec: ClusterSpec, remedy: str) -> str:
     table = "parameters" if "shared_buffers" in spec.parameters else "sizing"
-    return f"set shared_buffers under [postgres.{table}] to {remedy}"
+    return Hint(f"set shared_buffers under [postgres.{table}] to {remedy}", includes=[remedy])
 
 
 def _of_docker() -> Machine | None:

@@ -12,6 +12,7 @@ from haop.engines.base import Restorable, ignore_event
 from haop.errors import Degraded, HaopError, PrimaryChanged, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
+from haop.model.hint import Hint
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.operations import declared, ending, outage, placement, render, sizing, status, switchover
@@ -92,8 +93,8 @@ def _up(
     orphan_names = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
     removals = orphans.removal_plan(cluster, orphan_names) if prune else ()
     if (moves or removals) and not consent((*moves, *removals)):
-        keep = "; to keep these nodes: haop up without --prune" if removals else ""
-        raise Refused("not confirmed", hint=f"to confirm: --yes{keep}")
+        keep = Hint("; to keep these nodes: haop up without --prune", "up") if removals else ""
+        raise Refused("not confirmed", hint=Hint(f"to confirm: --yes{keep}", includes=[keep]))
     states = {node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}
     if problem := missing_files(states):
         raise Refused(problem[0], hint=problem[1])
@@ -253,7 +254,9 @@ def _restart_outdated(
     if sidecars := [name for name in outdated if name not in nodes]:
         restarts.sidecars(cluster, sidecars, progress)
     if remaining := cluster.engine.pending():
-        raise Degraded(f"still needs a restart: {'; '.join(remaining.summary())}", hint="haop restart --rolling")
+        raise Degraded(
+            f"still needs a restart: {'; '.join(remaining.summary())}", hint=Hint("haop restart --rolling", "restart")
+        )
     return status.observe(cluster)
 
 
@@ -283,5 +286,5 @@ def _restart_needed(changes: Restarts) -> Finding:
         code=_RESTART_NEEDED,
         severity=Severity.INFO,
         message=f"not yet in effect: {'; '.join(changes.summary())}",
-        hint="restart one node after the other: haop up --yes",
+        hint=Hint("restart one node after the other: haop up --yes", "up"),
     )

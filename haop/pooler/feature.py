@@ -15,6 +15,7 @@ from haop.engines.base import EventCallback
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
 from haop.model.text import one_line
@@ -297,5 +298,5 @@ def _refused(name: str) -> Finding:
         severity=Severity.ERROR,
         node=name,
         message="the application cannot write through the pooler",
-        hint=f"create what it needs: haop up; see why: haop logs --node {name}",
+        hint=Hint(f"create what it needs: haop up; see why: haop logs --node {name}", "up"),
     )

@@ -8,6 +8,7 @@ from dataclasses import replace
 from haop.errors import BadConfiguration, Refused
 from haop.model import settings as session
 from haop.model.config.table import nearest
+from haop.model.hint import Hint
 from haop.postgres.connection import Login, Sessions
 from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, Project, Secrets, require_usable
@@ -69,7 +70,7 @@ class Accounts:
     def require_declared(self, role: str) -> None:
         """Raise `Refused` unless `haop.toml` has the role."""
         if role not in (known := (self._spec.owner, *self._spec.roles)):
-            hint = f"declare it under [[roles]], then: haop up; declared: {', '.join(known)}"
+            hint = Hint(f"declare it under [[roles]], then: haop up; declared: {', '.join(known)}", "up")
             raise Refused(f"{CONFIG} has no role {role!r}{nearest(role, known)}", hint=hint)
 
     def passwords(self, roles: Collection[str]) -> dict[str, str]:

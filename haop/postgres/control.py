@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from haop.errors import HaopError
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.versions import VERSIONS, UnknownFormat
 
@@ -39,7 +40,7 @@ def parse(content: bytes) -> ControlFile:
         UnknownFormat: it is of a version that haop does not know.
     """
     if len(content) < max(_OFFSETS.values()) + _MIN_RECOVERY.size:
-        hint = "the data directory is damaged; clone it again: haop rebuild NODE"
+        hint = Hint("the data directory is damaged; clone it again: haop rebuild NODE", "rebuild")
         raise HaopError("the control file is truncated", hint=hint)
     system, version, state, checkpoint, timeline = _HEAD.unpack_from(content)
     if version not in _OFFSETS:

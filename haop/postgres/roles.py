@@ -14,6 +14,7 @@ from psycopg import sql
 
 from haop.agent import maintenance
 from haop.errors import HaopError
+from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, connected, query
 
@@ -48,7 +49,7 @@ def ensure_maintenance_database(connection: BoundedConnection) -> None:
     if connection.execute(foreign, [maintenance.DATABASE]).rowcount:
         raise HaopError(
             f"haop needs the database {maintenance.DATABASE} for itself, but its owner is not a superuser",
-            hint="rename or drop that database, or make postgres its owner; then: haop up",
+            hint=Hint("rename or drop that database, or make postgres its owner; then: haop up", "up"),
         )
 
 

@@ -6,6 +6,7 @@ A leftover record belongs to a haop that was killed: `haop up` and `haop drill h
 import os
 from dataclasses import dataclass
 
+from haop.model.hint import Hint, only_up
 from haop.project import Project, guard_hold, locks
 from haop.project.record_file import Damaged, RecordFile
 from haop.system import pids, state_file
@@ -39,7 +40,7 @@ class Intent:
     @property
     def remedy(self) -> str:
         """The command that completes or undoes the operation."""
-        return "haop drill heal" if self.is_drill else "haop up"
+        return Hint("haop drill heal", "drill") if self.is_drill else only_up()
 
     @property
     def is_drill(self) -> bool:

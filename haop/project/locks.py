@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from haop.errors import Refused
+from haop.model.hint import Hint
 from haop.project import Project, actor
 from haop.system import pids, state_file
 from haop.system.clock import SYSTEM_CLOCK
@@ -83,7 +84,10 @@ class Holder:
     @property
     def way_out(self) -> str:
         """The hint for a command that is suspended, as by Ctrl-Z."""
-        return f"`haop {self.command}` is suspended; in its terminal: fg; or end it: kill -9 {self.pid}, then: haop up"
+        return Hint(
+            f"`haop {self.command}` is suspended; in its terminal: fg; or end it: kill -9 {self.pid}, then: haop up",
+            "up",
+        )
 
     @classmethod
     def of(cls, record: Mapping[str, Any] | None) -> Self | None:

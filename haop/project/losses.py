@@ -14,6 +14,7 @@ from pathlib import Path
 
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.text import size
 from haop.project import Project
@@ -165,7 +166,9 @@ def _close_for_all(project: Project, loss: Loss) -> None:
     try:
         shared_losses.close(project, loss.identity)
     except ConnectionFailed as error:
-        raise HaopError(f"etcd cannot record that: {error.message}", hint="haop up, then haop acknowledge") from error
+        raise HaopError(
+            f"etcd cannot record that: {error.message}", hint=Hint("haop up, then haop acknowledge", "up")
+        ) from error
 
 
 def forget(project: Project) -> None:

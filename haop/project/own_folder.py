@@ -13,6 +13,7 @@ from itertools import chain
 from pathlib import Path
 
 from haop.errors import BadConfiguration, Refused
+from haop.model.hint import Hint
 from haop.project import Project, audit, peek
 from haop.project.record_file import Damaged, RecordFile
 from haop.system import pids
@@ -79,7 +80,7 @@ def has_same_nodes(project: Project, folder: Path) -> bool:
 
 def _files(project: Project) -> list[RecordFile[_Record]]:
     """The record in the home decides. That in `.haop` is copied with the folder, and so tells a copy with a new ID."""
-    hint = "delete it; then, in the cluster's own folder: haop up"
+    hint = Hint("delete it; then, in the cluster's own folder: haop up", "up")
     return [RecordFile(folder / _NAME, _Record, hint) for folder in dict.fromkeys((project.records, project.state))]
 
 

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from haop.errors import HaopError
+from haop.model.hint import Hint
 from haop.system import state_file
 
 HOMES = Path("/var/lib/haop")
@@ -34,7 +35,7 @@ class NotPlaced(HaopError):
     """The home or the guard's service does not work on this machine; `instead` is a placement without it."""
 
     def __init__(self, message: str, instead: Placement) -> None:
-        super().__init__(message, hint="haop up does without it")
+        super().__init__(message, hint=Hint("haop up does without it", "up"))
         self.instead = instead
 
 

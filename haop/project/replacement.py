@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from haop.model.hint import Hint
 from haop.project import Project
 from haop.project.record_file import RecordFile
 
@@ -94,5 +95,7 @@ def write(project: Project, record: Replacement | None) -> None:
 
 
 def _file(project: Project) -> RecordFile[Replacement]:
-    hint = "delete it, then: haop up; haop backup --full; and check your subscriptions, which may be disabled"
+    hint = Hint(
+        "delete it, then: haop up; haop backup --full; and check your subscriptions, which may be disabled", "up"
+    )
     return RecordFile(project.records / FILE, Replacement, hint)

@@ -11,6 +11,7 @@ from pathlib import Path
 from haop.errors import Refused
 from haop.features import modules
 from haop.model.finding import Finding, Severity
+from haop.model.hint import OnlyUp, only_up
 from haop.project import STATE, Project, intent, locks, moved, replacement
 from haop.project.record_file import Damaged
 
@@ -113,7 +114,7 @@ def _replacement(project: Project) -> Iterator[Unfinished]:
     if record.is_interrupted and locks.command(project):
         yield in_progress(f"the last steps of haop {record.by}")
     elif record.is_interrupted:
-        yield Unfinished(interrupted(f"interrupted: haop {record.by}", "complete it: haop up"))
+        yield Unfinished(interrupted(f"interrupted: haop {record.by}", only_up("complete it")))
     for task, failure in record.failures.items():
         if task is replacement.Task.ROUTES:  # the status tries them by itself
             continue
@@ -134,6 +135,7 @@ def _operation(project: Project) -> Iterator[Unfinished]:
     if intent.is_running(project, record):
         yield in_progress(record.summary)
     elif intent.read(project) == record:  # else it has ended just now
-        yield Unfinished(
-            interrupted(f"interrupted: {record.summary}", f"repair the cluster: {record.remedy}", record.node)
-        )
+        hint = "repair the cluster: " + record.remedy
+        if isinstance(record.remedy, OnlyUp):
+            hint = only_up("repair the cluster")
+        yield Unfinished(interrupted(f"interrupted: {record.summary}", hint, record.node))

@@ -9,6 +9,7 @@ or the primary again.
 from collections.abc import Callable
 
 from haop.errors import HaopError
+from haop.model.hint import Hint
 from haop.model.status import put_back_error
 
 FENCED, REJOIN, REINSTATE, REWINDING, REBUILD = "fenced", "rejoin", "reinstate", "rewinding", "rebuild"
@@ -109,7 +110,7 @@ def readmitted(name: str, marker: str, *, rebuild: bool = False) -> str:
     if needs_rebuild(marker):
         raise HaopError(
             f"{name} cannot become a standby with its data: it can neither follow the primary nor be rewound",
-            hint=f"clone it again: haop rebuild {name}",
+            hint=Hint(f"clone it again: haop rebuild {name}", "rebuild"),
         )
     return REJOIN
 
@@ -133,7 +134,7 @@ def _require_usable(name: str, marker: str) -> None:
     if marker == REWINDING:
         raise HaopError(
             f"{name} cannot start: an interrupted pg_rewind left its data unusable",
-            hint=f"clone it again: haop rebuild {name}",
+            hint=Hint(f"clone it again: haop rebuild {name}", "rebuild"),
         )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from haop.model.config.spec import ClusterSpec, Durability, slot_of
 from haop.model.finding import Finding, Severity, not_examined
+from haop.model.hint import Hint
 from haop.unreplicated.survey import Own, Survey
 
 _MOST_NAMES = 10
@@ -98,14 +99,19 @@ def _jobs(found: Survey) -> Iterator[Finding]:
             code="cron-connection",
             severity=Severity.WARNING,
             message=f"jobs of pg_cron need a password file on each node, and connect to a fixed port: {_listed(names)}",
-            hint="set cron.use_background_workers = true under [postgres.parameters] in haop.toml, then haop up",
+            hint=Hint(
+                "set cron.use_background_workers = true under [postgres.parameters] in haop.toml, then haop up", "up"
+            ),
         )
     if names := found.objects.get("remote job"):
         yield Finding(
             code="cron-connection",
             severity=Severity.WARNING,
             message=f"jobs of pg_cron name another host, but run on the primary: {_listed(names)}",
-            hint="if they are for another server, set cron.use_background_workers = false in haop.toml, then haop up",
+            hint=Hint(
+                "if they are for another server, set cron.use_background_workers = false in haop.toml, then haop up",
+                "up",
+            ),
         )
 
 
@@ -129,7 +135,7 @@ def _settings(primary: Own, standby: Own) -> Iterator[Finding]:
             severity=Severity.WARNING,
             node=standby.node,
             message=f"ALTER SYSTEM is not replicated; {primary.node} and {standby.node} differ in: {_listed(names)}",
-            hint="set them under [postgres.parameters] in haop.toml; ALTER SYSTEM RESET them; then haop up",
+            hint=Hint("set them under [postgres.parameters] in haop.toml; ALTER SYSTEM RESET them; then haop up", "up"),
         )
 
 

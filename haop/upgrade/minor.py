@@ -10,6 +10,7 @@ from haop.cluster import Cluster
 from haop.docker import lineage
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
+from haop.model.hint import Hint
 from haop.model.server import version
 from haop.operations import render, restart, status, up
 from haop.postgres.connection import connected
@@ -269,7 +270,11 @@ def _roll(found: Plan, progress: Progress) -> None:
         up.up(new, progress, declarations=False)  # the guard, and the sidecars that run the nodes' programs
         _require_new_programs(found)
     except HaopError as error:
-        hint = f"{error.hint}; then {record.MINOR_REMEDY}" if error.hint else record.MINOR_REMEDY
+        hint = (
+            Hint(f"{error.hint}; then {record.MINOR_REMEDY}", includes=[error.hint, record.MINOR_REMEDY])
+            if error.hint
+            else record.MINOR_REMEDY
+        )
         if old := found.outdated.get(found.primary):
             key = f'[compose] image = "{old.image}"' if old.image else f'[local] bindir = "{old.bindir}"'
             hint += (

@@ -7,10 +7,11 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from shlex import quote
 
+from haop.model.hint import Hint
 from haop.project import Project, relation
 from haop.project.record_file import RecordFile
 
-MINOR_REMEDY = "complete the upgrade: haop up; haop upgrade"
+MINOR_REMEDY = Hint("complete the upgrade: haop up; haop upgrade", "up")
 
 
 class Phase(StrEnum):
@@ -136,7 +137,10 @@ def write_minor(project: Project, collations: set[tuple[str, int]] | None) -> No
 
 
 def _minor_file(project: Project) -> RecordFile[_Minor]:
-    hint = f"delete it; the catalogs still name the collations whose version has changed; then {MINOR_REMEDY}"
+    hint = Hint(
+        f"delete it; the catalogs still name the collations whose version has changed; then {MINOR_REMEDY}",
+        includes=[MINOR_REMEDY],
+    )
     return RecordFile(project.records / "upgrade-minor.json", _Minor, hint)
 
 

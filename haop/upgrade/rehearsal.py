@@ -10,6 +10,7 @@ from haop.cluster import Cluster, limits
 from haop.engines.base import Upgradable
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
+from haop.model.hint import only_up
 from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
 from haop.operations import up
@@ -188,7 +189,7 @@ def whole_primary(cluster: Cluster) -> str:
     """
     observed = cluster.engine.observe()
     if not observed.primary:
-        raise NoPrimary("an upgrade needs a running primary", hint="haop up")
+        raise NoPrimary("an upgrade needs a running primary", hint=only_up())
     if missing := [
         node.name for node in observed.nodes if node is not observed.primary and not observed.streams(node.name)
     ]:

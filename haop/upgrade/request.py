@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from haop.cluster import Cluster
 from haop.errors import Refused
+from haop.model.hint import only_up
 from haop.operations.status import Assessment
 from haop.project import load, replacement
 from haop.system.dialogue import Operator
@@ -183,7 +184,7 @@ def _finish(cluster: Cluster, begun: Record | None, operator: Operator, progress
     if not begun.is_settled:
         raise Refused(f"{begun.summary} was interrupted", hint=begun.remedy)
     if (pending := replacement.pending(cluster.project)) and pending.is_interrupted:
-        raise Refused(f"haop {pending.by} was interrupted", hint="complete it: haop up")
+        raise Refused(f"haop {pending.by} was interrupted", hint=only_up("complete it"))
     if begun.phase is not Phase.FINISHING:
         operator.tell([f"since haop {pending.by}, {task.consequence}" for task in pending.failures] if pending else ())
         operator.confirm(f"Delete {begun.unused_data}, {begun.lost_at_finish}?")

@@ -12,6 +12,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder, open_cluster
 from haop.cli.output import Result, show
 from haop.errors import Refused
+from haop.model.hint import Hint
 
 _NODES = 2
 
@@ -96,7 +97,7 @@ def adopt(
             _replace_data(ctx, chosen[0], container, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     if not container:
-        raise Refused("name the Compose service or the container", hint="for example: haop adopt db")
+        raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
     from haop.adoption import plan as planning
     from haop.adoption import request
     from haop.adoption.record import Adoption
@@ -131,7 +132,7 @@ def _require_alone(actions: list[str], *, has_settings: bool) -> None:
     if len(actions) > 1:
         raise Refused(f"{' and '.join(actions)} exclude each other", hint="choose one")
     if has_settings:
-        hint = f"in the project's folder: haop adopt {actions[0]}"
+        hint = Hint(f"in the project's folder: haop adopt {actions[0]}", "adopt")
         raise Refused(f"{actions[0]} takes no folder and no settings", hint=hint)
 
 

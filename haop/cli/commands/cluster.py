@@ -10,6 +10,7 @@ from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.options import JsonOption, YesOption, node_argument, open_cluster
 from haop.cli.output import show
 from haop.errors import Refused
+from haop.model.hint import Hint, only_up
 
 _FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
 _ACCEPT_LOSS = (
@@ -74,7 +75,9 @@ def up(
 
     terminal = Terminal(yes)
     request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
-    hint = "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore"
+    hint = Hint(
+        "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore", "restore", "up"
+    )
     if not from_backup and (to_time or to_name or to_lsn or line):
         raise Refused("a target and --line are options of --from-backup", hint=hint)
     cluster = open_cluster(ctx, changing="up", replacing=from_backup)
@@ -88,7 +91,7 @@ def up(
         from haop.follow import follower
 
         if from_backup or prune:
-            raise Refused("a follower takes neither --from-backup nor --prune", hint="haop up")
+            raise Refused("a follower takes neither --from-backup nor --prune", hint=only_up())
         show(status.result(cluster.project.spec, follower.up(cluster, terminal)), as_json)
         return
     if from_backup:

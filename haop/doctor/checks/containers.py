@@ -13,13 +13,14 @@ from haop.model.config.sections import layout
 from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import ContainerFacts, MountFacts
 from haop.model.finding import Gap
+from haop.model.hint import Hint
 
 _check = partial(checking, Group.CONTAINERS)
 
 _HEALTH = ("CMD", "sh", "/etc/haop/health.sh")
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 _STOP_SECONDS = 60
-_RECREATE = "recreate the container: haop down; haop up"
+_RECREATE = Hint("recreate the container: haop down; haop up", "up")
 
 
 @_check("fenced-restarts", runtime="compose")
@@ -171,7 +172,7 @@ def password_inspected(facts: Facts) -> Results:
             yield error(
                 f"docker inspect shows a password of .env in {', '.join(container.leaking)} of {name}",
                 node=name,
-                hint="pass it as a file instead, change the password in .env, then haop up --yes",
+                hint=Hint("pass it as a file instead, change the password in .env, then haop up --yes", "up"),
             )
 
 
@@ -185,7 +186,9 @@ def container_outdated(facts: Facts) -> Results:
             yield Gap(f"{name}: Compose cannot read stack/compose.yaml", failed=True)
         elif container.outdated:
             yield info(
-                f"{name} was created from an older stack/compose.yaml", node=name, hint="recreate it: haop up --yes"
+                f"{name} was created from an older stack/compose.yaml",
+                node=name,
+                hint=Hint("recreate it: haop up --yes", "up"),
             )
 
 
@@ -197,8 +200,11 @@ def cpu_share_common(facts: Facts) -> Results:
     if any(isinstance(container, ContainerFacts) and container.common_share for container in nodes.values()):
         yield info(
             "all containers together get the CPU share of one program: on a busy machine a failover takes seconds",
-            hint='if busy programs run outside Docker: set "cgroup-parent": "/" in /etc/docker/daemon.json (for all '
-            "containers); then haop down, restart Docker, haop up",
+            hint=Hint(
+                'if busy programs run outside Docker: set "cgroup-parent": "/" in /etc/docker/daemon.json (for all '
+                "containers); then haop down, restart Docker, haop up",
+                "up",
+            ),
         )
 
 

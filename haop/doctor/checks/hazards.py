@@ -4,6 +4,7 @@ from haop.cluster import hazards
 from haop.doctor.check import Check, Group, Results, checking, error
 from haop.doctor.facts import Facts
 from haop.model.finding import Finding, Gap
+from haop.model.hint import Hint
 
 
 def _of_servers(facts: Facts, code: str) -> list[Finding | Gap]:
@@ -21,7 +22,10 @@ def not_durable(facts: Facts) -> Results:
     yield from _of_servers(facts, "not-durable")
     for name in () if facts.reachable_servers else ("fsync", "full_page_writes"):
         if facts.spec.parameters.get(name) in {"off", "false", "no", "0"}:
-            yield error(f"{name} is off in haop.toml", hint=f"remove {name} from [postgres.parameters], then haop up")
+            yield error(
+                f"{name} is off in haop.toml",
+                hint=Hint(f"remove {name} from [postgres.parameters], then haop up", "up"),
+            )
 
 
 @checking(Group.SERVERS, code="settings-lower")

@@ -8,12 +8,13 @@ from haop.model.config.hosts import PACES, VOTER, watchdog_hint
 from haop.model.config.spec import Durability
 from haop.model.diagnosis import EtcdMemberFacts
 from haop.model.finding import Gap
+from haop.model.hint import Hint
 
 _check = partial(checking, Group.CLUSTER, runtime="hosts")
 _SLOW_DISK_SECONDS = 0.01  # the limit in etcd's documentation, "Hardware recommendations"
 _NAMED_PACKAGES = 3  # a message names this many differing packages, and counts the rest
 _REFUSED = "Connection refused"  # also from a host without a listener; a firewall drops silently
-_UP = "haop up sets it again"
+_UP = Hint("haop up sets it again", "up")
 
 
 @_check("etcd-slow")
@@ -37,7 +38,7 @@ def etcd_versions(facts: Facts) -> Results:
     versions = {name: member.version for name, member in facts.etcd_members.items() if not isinstance(member, Gap)}
     if len(set(versions.values())) > 1:
         names = ", ".join(f"{name} {version}" for name, version in versions.items())
-        yield warning(f"etcd has different versions: {names}", hint="complete the upgrade: haop up --yes")
+        yield warning(f"etcd has different versions: {names}", hint=Hint("complete the upgrade: haop up --yes", "up"))
 
 
 @_check("patroni-settings")

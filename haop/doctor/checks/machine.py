@@ -7,6 +7,7 @@ from haop.doctor.check import Group, Results, checking, error, warning
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import ContainerFacts, ServerFacts
 from haop.model.finding import Gap, Severity
+from haop.model.hint import Hint
 
 _check = partial(checking, Group.MACHINE)
 
@@ -35,7 +36,9 @@ def disk_short(facts: Facts) -> Results:
             yield (error if is_error else warning)(
                 f"{space}; WAL may grow by {growth // _MB} MB",
                 node=names[0] if len(names) == 1 else None,
-                hint="free disk space, or lower max_slot_wal_keep_size and max_wal_size in haop.toml, then haop up",
+                hint=Hint(
+                    "free disk space, or lower max_slot_wal_keep_size and max_wal_size in haop.toml, then haop up", "up"
+                ),
             )
         elif short:
             yield short

@@ -10,6 +10,7 @@ from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.config.spec import slot_of
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap
+from haop.model.hint import Hint, only_up
 from haop.model.server import Slot
 from haop.postgres import roles
 from haop.postgres.connection import REJECTED
@@ -39,7 +40,7 @@ def role_missing(facts: Facts) -> Results:
     if (primary := _primary(facts)) and not isinstance(facts.secrets, Gap):
         for role in _expected_passwords(facts, facts.secrets):
             if role not in primary.verifiers:
-                yield error(f"there is no role {role} that can log in", hint="create it: haop up")
+                yield error(f"there is no role {role} that can log in", hint=only_up("create it"))
 
 
 @_check("password-differs")
@@ -48,7 +49,7 @@ def password_differs(facts: Facts) -> Results:
     yield from _password_gaps(facts)
     for node, server in facts.servers.items():
         if isinstance(server, Gap) and REJECTED in server.why:
-            hint = "haop up sets it, if haop knows the previous one; if not, restore .env from your backup"
+            hint = Hint("haop up sets it, if haop knows the previous one; if not, restore .env from your backup", "up")
             is_own = not isinstance(facts.secrets, Gap) and facts.secrets.admin_user == ADMIN
             role, key = (ADMIN, ADMIN_KEY) if is_own else ("postgres", "POSTGRES_PASSWORD")
             yield error(f"the password of {role} on {node} does not match {key} in .env", node=node, hint=hint)
@@ -60,10 +61,12 @@ def password_differs(facts: Facts) -> Results:
         verifier = primary.verifiers[role]
         if not roles.is_verifier(verifier):
             yield error(
-                f"the password of {role} is not stored as SCRAM: the role cannot log in", hint="set it again: haop up"
+                f"the password of {role} is not stored as SCRAM: the role cannot log in", hint=only_up("set it again")
             )
         elif not roles.matches(verifier, role, password):
-            yield error(f"the password of {role} does not match {key} in .env", hint="set the one in .env: haop up")
+            yield error(
+                f"the password of {role} does not match {key} in .env", hint=Hint("set the one in .env: haop up", "up")
+            )
 
 
 def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, str]]:
@@ -92,7 +95,7 @@ def database_missing(facts: Facts) -> Results:
         return
     for name, owner in ((each.name, each.owner) for each in facts.spec.all_databases):
         if name not in primary.databases:
-            yield error(f"there is no database {name}", hint="create it: haop up")
+            yield error(f"there is no database {name}", hint=only_up("create it"))
         elif primary.databases[name] != owner and "superuser" not in primary.privileges.get(owner, ""):
             hint = f"ALTER DATABASE {name} OWNER TO {owner}, or correct its owner in haop.toml"
             yield warning(f"the database {name} belongs to {primary.databases[name]}, not to {owner}", hint=hint)
@@ -160,7 +163,7 @@ def slot_unreserved(facts: Facts) -> Results:
         if slot.wal_status == "unreserved":
             yield warning(
                 f"the slot {slot.name} exceeds max_slot_wal_keep_size: the next checkpoint may remove its WAL",
-                hint="let its standby catch up, or raise max_slot_wal_keep_size in haop.toml, then haop up",
+                hint=Hint("let its standby catch up, or raise max_slot_wal_keep_size in haop.toml, then haop up", "up"),
             )
 
 
@@ -200,7 +203,10 @@ def unmarked_primary(facts: Facts) -> Results:
             yield warning(
                 f"{node} is a stopped former primary without a fence; {facts.primary.name} is primary",
                 node=node,
-                hint="make it a standby: haop up; if it started while no other node answers, it would be primary again",
+                hint=Hint(
+                    "make it a standby: haop up; if it started while no other node answers, it would be primary again",
+                    "up",
+                ),
             )
 
 

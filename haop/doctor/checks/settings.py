@@ -5,6 +5,7 @@ from functools import partial
 from haop.cluster.hazards import setting_hint
 from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
+from haop.model.hint import Hint
 from haop.postgres.replication import without_own_overrides
 
 _check = partial(checking, Group.SERVERS)
@@ -45,7 +46,9 @@ def overridden(facts: Facts) -> Results:
             yield warning(
                 f"ALTER SYSTEM has set {', '.join(names)} on {node}, which overrides haop.toml",
                 node=node,
-                hint=f"set it under [postgres.parameters]; on {node}: ALTER SYSTEM RESET {names[0]}; then haop up",
+                hint=Hint(
+                    f"set it under [postgres.parameters]; on {node}: ALTER SYSTEM RESET {names[0]}; then haop up", "up"
+                ),
             )
 
 
@@ -58,7 +61,7 @@ def pending(facts: Facts) -> Results:
             yield info(
                 f"{node} needs a restart for: {', '.join(map(str, server.pending))}",
                 node=node,
-                hint="restart one node after the other: haop up --yes",
+                hint=Hint("restart one node after the other: haop up --yes", "up"),
             )
 
 
@@ -85,7 +88,7 @@ def listens_beyond(facts: Facts) -> Results:
             yield warning(
                 f"{node} listens on {value}: other machines can reach it",
                 node=node,
-                hint=f"restart it on loopback: haop restart {node}",
+                hint=Hint(f"restart it on loopback: haop restart {node}", "restart"),
             )
 
 

@@ -9,6 +9,7 @@ from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
 from haop.model.config.spec import Durability, node_image
 from haop.model.finding import Gap
+from haop.model.hint import Hint
 from haop.operations import salvage
 
 _check = partial(checking, Group.PROJECT)
@@ -117,7 +118,7 @@ def stack_stale(facts: Facts) -> Results:
         return
     if facts.project.stack.stale:
         names = ", ".join(f"stack/{name}" for name in facts.project.stack.stale)
-        yield warning(f"out of date with haop.toml: {names}", hint="haop render, or haop up")
+        yield warning(f"out of date with haop.toml: {names}", hint=Hint("haop render, or haop up", "up"))
     if facts.project.stack.mounts_missing:
         yield warning("files in .haop that docker compose up needs are missing", hint="write them: haop render")
 
@@ -190,7 +191,7 @@ def sync_one_standby(facts: Facts) -> Results:
         until = "it is back" if spec.sync_strict else f"{spec.deployment.failover_by} stops waiting for it"
         yield warning(
             f"durability is sync with one standby: if it fails, commits are blocked until {until}",
-            hint="add a third node to haop.toml, then haop up; or durability = async",
+            hint=Hint("add a third node to haop.toml, then haop up; or durability = async", "up"),
         )
 
 
@@ -218,7 +219,7 @@ def log_long(facts: Facts) -> Results:
             yield warning(
                 f"the log of {name} is {count // 2**20} MB: it is not rotated at {limit // 2**20} MB",
                 node=name,
-                hint=f"restart the node and its log rotation: haop restart {name}",
+                hint=Hint(f"restart the node and its log rotation: haop restart {name}", "restart"),
             )
 
 

@@ -5,6 +5,7 @@ from haop.drills.catalogue.base import Drill
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from haop.model.config.table import nearest
+from haop.model.hint import Hint
 
 
 def drills() -> dict[str, Drill]:
@@ -22,7 +23,7 @@ def require_known(objectives: Objectives) -> None:
     for name in objectives.by_drill:
         if name not in drills():
             problem = f"haop.toml: objectives.{name}: there is no drill with that name{nearest(name, drills())}"
-            raise BadConfiguration(problem, hint="haop drill list")
+            raise BadConfiguration(problem, hint=Hint("haop drill list", "drill"))
 
 
 def find(name: str) -> Drill:
@@ -32,5 +33,5 @@ def find(name: str) -> Drill:
         Refused: the name is unknown.
     """
     if name not in drills():
-        raise Refused(f"there is no drill '{name}'{nearest(name, drills())}", hint="haop drill list")
+        raise Refused(f"there is no drill '{name}'{nearest(name, drills())}", hint=Hint("haop drill list", "drill"))
     return drills()[name]

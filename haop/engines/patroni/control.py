@@ -18,6 +18,7 @@ from haop.engines.nodes import Nodes
 from haop.engines.patroni import services
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client, https
+from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
@@ -265,7 +266,7 @@ class PatroniNodes(Nodes):
                     problem = (
                         f"the primary no longer has the WAL that {name} needs: it keeps at most max_slot_wal_keep_size"
                     )
-                    raise HaopError(problem, hint=f"clone it again: haop rebuild {name}")
+                    raise HaopError(problem, hint=Hint(f"clone it again: haop rebuild {name}", "rebuild"))
             all_stream = all(status.streams(name) or status.replay_hold(name) for name in nodes)
             if all_stream and not self.lacks_candidate(status):
                 return status

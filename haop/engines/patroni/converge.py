@@ -26,6 +26,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.etcd import client
 from haop.model.config.hosts import TUNNEL
+from haop.model.hint import Hint, only_up
 from haop.model.service import Kind, Service, State
 from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error, remedy
 from haop.postgres import settings
@@ -110,7 +111,9 @@ class Converging:
         if dynamic_configuration.is_paused(self._nodes):
             observed = self._nodes.observe()
             if not observed.primary or any(_is_stopped(node.service.state) for node in observed.nodes):
-                raise Refused("Patroni is paused, so it starts no server", hint="haop guard resume, then haop up")
+                raise Refused(
+                    "Patroni is paused, so it starts no server", hint=Hint("haop guard resume, then haop up", "up")
+                )
 
     def _stop_orphans(self) -> None:
         """Stop the nodes that haop.toml no longer has on their hosts: Patroni would promote them like any other."""
@@ -215,7 +218,7 @@ class Converging:
         """Wait until every running standby streams, and replays a token."""
         observed = observe_after_stall(self._nodes.observe)
         if not observed.primary:
-            raise no_primary_error(observed, "there is no longer a primary", "haop up")
+            raise no_primary_error(observed, "there is no longer a primary", only_up())
         running = {node.name for node in observed.nodes if node.service.state is State.RUNNING}
         standbys = frozenset(running - {observed.primary.name})
         skipped = ", ".join(sorted({node.name for node in observed.nodes} - running))

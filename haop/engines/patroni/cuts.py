@@ -6,6 +6,7 @@ from haop.agent.votes import VOTES, Term
 from haop.engines.patroni.survey import EtcdKeys
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 
 
 def findings(spec: ClusterSpec, keys: EtcdKeys) -> Iterator[Finding]:
@@ -28,7 +29,7 @@ def _hint(spec: ClusterSpec, node: str, term: Term, *, is_leader: bool) -> str:
     """Only the host's watcher can end a cut safely: it withdraws its vote first. `haop up` starts it."""
     host = spec.host_of(node)
     if not spec.hosts.fast_failover:
-        return "set fast_failover = true again; haop up; remove it when the cut has ended"
+        return Hint("set fast_failover = true again; haop up; remove it when the cut has ended", "up")
     if is_leader:
-        return f"repair the network from {host} to {term.address}:{term.port}; if the cut stays: haop up"
-    return f"the cut ends when {node} is on the next primary's timeline; if it stays: haop up"
+        return Hint(f"repair the network from {host} to {term.address}:{term.port}; if the cut stays: haop up", "up")
+    return Hint(f"the cut ends when {node} is on the next primary's timeline; if it stays: haop up", "up")

@@ -9,6 +9,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
 from haop.etcd import client
+from haop.model.hint import Hint
 from haop.postgres import settings
 from haop.project.audit import record
 from haop.system.waiting import wait_until
@@ -62,7 +63,7 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
         deadline=_CONFIG_SECONDS,
         pause=0.2,
         waiting_for=f"Patroni of {primary} to show its configuration",
-        hint=f"haop logs --node {primary}; then haop up",
+        hint=Hint(f"haop logs --node {primary}; then haop up", "up"),
     )
     if changed := [key for key, value in wanted.items() if current.get(key) != value]:
         document = {key: wanted[key] for key in changed}

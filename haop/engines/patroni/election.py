@@ -15,6 +15,7 @@ from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import DataDirectory, EtcdKeys, Survey
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.etcd import client
+from haop.model.hint import Hint
 from haop.model.service import Service, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.project.audit import record
@@ -118,18 +119,25 @@ class Election:
         """Bootstrap the database on the first node, if the cluster never had one."""
         nodes = self._nodes
         for name, reason in surveyed.damaged.items():
-            raise NoPrimary(f"the data of {name} cannot be read: {reason}", hint="restore them: haop up --from-backup")
+            raise NoPrimary(
+                f"the data of {name} cannot be read: {reason}", hint=Hint("restore them: haop up --from-backup", "up")
+            )
         if survey.read(nodes).system or deployment.read(nodes.project).has_database or removed_nodes(nodes):
             where = f"; the host of {' and '.join(surveyed.silent)} does not answer" if surveyed.silent else ""
             raise Refused(
                 f"this cluster has had a database, but no node has its data{where}",
-                hint="start the hosts that have them, or put them back into haop.toml; to restore a backup: "
-                "haop up --from-backup; to begin with an empty database: haop down --volumes, then haop up",
+                hint=Hint(
+                    "start the hosts that have them, or put them back into haop.toml; to restore a backup: "
+                    "haop up --from-backup; to begin with an empty database: haop down --volumes, then haop up",
+                    "up",
+                ),
             )
         if surveyed.silent and not (self._accept_loss and surveyed.blank):
             raise Refused(
                 f"the host of {' and of '.join(surveyed.silent)} does not answer: it may have a database already",
-                hint="start the hosts that do not answer; to begin with an empty database: haop up --accept-loss",
+                hint=Hint(
+                    "start the hosts that do not answer; to begin with an empty database: haop up --accept-loss", "up"
+                ),
             )
         name = surveyed.blank[0]
         nodes.runtime.stop(name)
@@ -144,7 +152,7 @@ class Election:
                     deadline=LEADER_SECONDS,
                     pause=0.1,
                     waiting_for=f"{name} to create the database",
-                    hint="haop logs; if init scripts are still running, haop up waits again",
+                    hint=Hint("haop logs; if init scripts are still running, haop up waits again", "up"),
                     progress=lambda: nodes.work(name),
                 )
         finally:
@@ -171,9 +179,13 @@ class Election:
         if not (verdict.allowed or self._accept_loss):
             if self._has_promoted_by_itself():
                 return
-            again = "start the hosts that do not answer, then haop up; " if surveyed.silent else ""
+            again = Hint("start the hosts that do not answer, then haop up; ", "up") if surveyed.silent else ""
             again += "put that node back into haop.toml; " if removed and not surveyed.silent else ""
-            hint = f"{again}to continue with {name} ({found[name]}) and lose such writes: haop up --accept-loss"
+            hint = Hint(
+                f"{again}to continue with {name} ({found[name]}) and lose such writes: haop up --accept-loss",
+                "up",
+                includes=[again],
+            )
             raise Refused(str(problem), hint=hint)
         if not verdict.allowed:
             ahead = (each for each in found if found[name].history.is_behind(found[each].history))
@@ -231,8 +243,10 @@ class Election:
                 )
         except (DeadlineExceeded, NoPrimary) as error:
             if isinstance(error, DeadlineExceeded) and not may_skip:
-                hint = f"it may still be replaying its WAL: haop logs --node {name}, then haop up again; "
-                raise NoPrimary(error.message, hint=f"{hint}if it cannot start: haop up --accept-loss") from None
+                hint = Hint(f"it may still be replaying its WAL: haop logs --node {name}, then haop up again; ", "up")
+                raise NoPrimary(
+                    error.message, hint=Hint(f"{hint}if it cannot start: haop up --accept-loss", "up", includes=[hint])
+                ) from None
             self._failed.append(name)
             nodes.runtime.stop(name)
             return
@@ -279,4 +293,4 @@ def require_no_failure(nodes: PatroniNodes, observed: ClusterStatus) -> None:
         if reason := init_scripts.failure(nodes.project, runtime.containers(node.name), node.name):
             for each in known:
                 runtime.stop(each.name)
-            raise HaopError(f"{node.name}: {reason}", hint=f"haop logs --node {node.name}; then: haop up")
+            raise HaopError(f"{node.name}: {reason}", hint=Hint(f"haop logs --node {node.name}; then: haop up", "up"))

@@ -26,6 +26,7 @@ from haop.engines.patroni.failover import Failover
 from haop.engines.patroni.kept_wal import KeptOnHosts
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.finding import Finding
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Service
 from haop.model.settings import Restarts
@@ -56,7 +57,8 @@ class PatroniEngine(PatroniNodes):
             findings.require_no_space_alarm(self)
         if not locked and command not in _WITHOUT_ETCD:
             raise Refused(
-                "no member of etcd answers, or they have no majority", hint="haop status; start them: haop up"
+                "no member of etcd answers, or they have no majority",
+                hint=Hint("haop status; start them: haop up", "up"),
             )
         try:
             if locked and command != "down":

@@ -12,6 +12,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
 from haop.etcd import client, https
 from haop.model.config.hosts import VOTER
+from haop.model.hint import Hint
 from haop.model.service import Endpoint, Service, State
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -108,9 +109,10 @@ def _change(
     try:
         return wait_until(accepted, deadline=_CHANGE_SECONDS, pause=0.25, waiting_for=f"etcd to {subject} a member")
     except DeadlineExceeded as error:
-        hint = (
+        hint = Hint(
             "both ports of etcd must be open between all hosts, and each host must send from its address in haop.toml "
-            "(ip route get OTHER-HOST); then: haop up"
+            "(ip route get OTHER-HOST); then: haop up",
+            "up",
         )
         raise DeadlineExceeded(f"{error.message}: {reason}", hint=hint) from None
 

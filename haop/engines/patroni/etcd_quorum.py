@@ -14,13 +14,14 @@ from haop.engines.patroni.etcd_members import Member
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
 from haop.etcd import client
 from haop.model.config.hosts import PACES, VOTER
+from haop.model.hint import Hint
 from haop.model.service import Service, State
 from haop.project.audit import record
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _LIST_SECONDS = 10.0
-_LOST_HOSTS_HINT = "start them; if they are lost for good: haop failover --accept-loss"
+_LOST_HOSTS_HINT = Hint("start them; if they are lost for good: haop failover --accept-loss", "failover")
 
 
 def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress) -> tuple[str, ...]:
@@ -152,7 +153,9 @@ def _bootstrap(
     """Bootstrap a new etcd cluster. A new token keeps out members of the old cluster, whose hosts may be down."""
     if 2 * len(answering) <= len(nodes.spec.voters):
         silent = " and ".join(_silent_hosts(nodes, answering))
-        raise Refused(f"{silent} do not answer: without them etcd has no majority", hint="start them; then: haop up")
+        raise Refused(
+            f"{silent} do not answer: without them etcd has no majority", hint=Hint("start them; then: haop up", "up")
+        )
     new = {"initial-cluster-state": "new", "initial-cluster-token": f"{nodes.spec.name}-{secrets.token_hex(4)}"}
     observed = nodes.observe()
     primaries = {node.name for node in (*observed.primaries, observed.refusing_primary) if node}

@@ -9,6 +9,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converge import Converging
 from haop.engines.patroni.roles import await_primary
 from haop.errors import ConnectionFailed, NoPrimary, Refused
+from haop.model.hint import Hint, only_up
 from haop.model.history import History
 from haop.model.promotion import Accept, Copy, Verdict, may_promote, most_advanced, standby_copies
 from haop.model.status import ClusterStatus
@@ -43,12 +44,12 @@ class Failover:
         if lost and not self._accept_loss:
             raise Refused(
                 f"etcd has no majority ({', '.join(lost)} unreachable): no failover is possible",
-                hint="if they are lost for good: haop failover --accept-loss; else start them",
+                hint=Hint("if they are lost for good: haop failover --accept-loss; else start them", "failover"),
             )
         standbys = standby_copies(status)
         if (self._to and self._to not in standbys) or not (standbys or lost):
             silent = f"{self._to} does not answer" if self._to else "no standby answers"
-            raise NoPrimary(f"{silent}: there is nothing to promote", hint="haop up")
+            raise NoPrimary(f"{silent}: there is nothing to promote", hint=only_up())
         surveyed = survey.survey(self._nodes, except_for=standbys)
         latest = max((copy.history.reached().timeline for copy in standbys.values()), default=0)
         # The operator may give up the last commits of a stopped node, but not a whole timeline that it can serve.
@@ -59,7 +60,7 @@ class Failover:
         copies = {**standbys, **stopped}
         eligible = copies if lost else standbys  # with a majority, `haop up` starts a stopped node
         if not eligible:
-            raise NoPrimary("no node that answers has data: there is nothing to promote", hint="haop up")
+            raise NoPrimary("no node that answers has data: there is nothing to promote", hint=only_up())
         name = self._to or most_advanced(eligible)[0]
         verdict = may_promote(survey.confirmations(last_leader), name, copies, Accept.LOSS)
         self._require_allowed(name, verdict, is_stopped=verdict.ahead in stopped, has_majority=not lost)
@@ -81,21 +82,23 @@ class Failover:
     def _require_no_primary(self, status: ClusterStatus) -> survey.LastLeader | None:
         """Refuse if there is a primary. Returns the last leader, if etcd answers."""
         if status.primaries:
-            hint = "to move the primary: haop switchover"
+            hint = Hint("to move the primary: haop switchover", "switchover")
             raise Refused(f"{status.primaries[0].name} is primary and accepts writes", hint=hint)
         with suppress(ConnectionFailed):
             keys = survey.read(self._nodes)
             if address := keys.misplaced(self._nodes.spec).get(keys.leader or ""):
-                hint = "if haop.toml is right: haop up; else correct it"
+                hint = Hint("if haop.toml is right: haop up; else correct it", "up")
                 raise Refused(f"{keys.leader} at {address} is the primary; haop.toml does not have it there", hint=hint)
             return keys.last_leader
         return None
 
     def _require_allowed(self, name: str, verdict: Verdict, *, is_stopped: bool, has_majority: bool) -> None:
-        start = f"start {verdict.ahead}: haop up"
+        start = only_up(f"start {verdict.ahead}")
         if not verdict.allowed:
             instead = (
-                "haop failover --accept-loss" if is_stopped else f"haop failover --to {verdict.ahead} --accept-loss"
+                Hint("haop failover --accept-loss", "failover")
+                if is_stopped
+                else Hint(f"haop failover --to {verdict.ahead} --accept-loss", "failover")
             )
             raise Refused(str(verdict.risk), hint=start if is_stopped and has_majority else instead)
         if not self._accept_loss:
@@ -103,7 +106,11 @@ class Failover:
             raise Refused(
                 "Patroni promotes a standby by itself, unless that would lose writes"
                 + (f"; {verdict.risk}" if verdict.risk else ""),
-                hint=f"{first}; to promote {name} all the same: haop failover --accept-loss",
+                hint=Hint(
+                    f"{first}; to promote {name} all the same: haop failover --accept-loss",
+                    "failover",
+                    includes=[first],
+                ),
             )
 
     def run(self, progress: Progress, note: EventCallback) -> Promotion:

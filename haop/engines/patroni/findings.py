@@ -15,6 +15,7 @@ from haop.model.config.hosts import VOTER
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import SILENT_HOST
+from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus, Unreachable
 from haop.runtimes.hosts import shared_files
@@ -31,7 +32,7 @@ _FULL = Finding(
 
 _HEALTH_SECONDS = 1.0
 _STORED = "the state in etcd"
-_NO_MAJORITY = "start one of these hosts; if they are lost for good: haop failover --accept-loss"
+_NO_MAJORITY = Hint("start one of these hosts; if they are lost for good: haop failover --accept-loss", "failover")
 
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
@@ -85,7 +86,7 @@ def _unreachable_members(nodes: PatroniNodes, silent: list[str]) -> Finding:
     count = len(nodes.spec.voters)
     states = {nodes.runtime.state(f"{VOTER}{host}").state for host in silent}
     is_lost = states == {State.UNKNOWN}
-    repair = "it runs, so check the network: haop doctor" if states == {State.RUNNING} else "start it: haop up"
+    repair = "it runs, so check the network: haop doctor" if states == {State.RUNNING} else only_up("start it")
     left = count - len(silent)
     has_majority = left > count // 2
     effect = (
@@ -122,7 +123,7 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
             severity=Severity.ERROR,
             node=primary,
             message=f"Patroni of the primary {primary} does not answer: {error.message}",
-            hint=f"haop restart {primary}",
+            hint=Hint(f"haop restart {primary}", "restart"),
         )
         return
     if lacks_candidate:
@@ -139,7 +140,7 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
                 severity=Severity.WARNING,
                 node=member["name"],
                 message=f"Patroni would not promote {member['name']}: haop down has set the tag nofailover",
-                hint="unless it is still running: haop up",
+                hint=only_up("unless it is still running"),
             )
     leaders = [each["name"] for each in cluster["members"] if each["role"] in {"leader", "standby_leader"}]
     if leaders != [primary]:
@@ -202,7 +203,7 @@ def _stored_in_etcd(nodes: PatroniNodes, status: ClusterStatus, endpoint: Endpoi
             code="etcd-members-differ",
             severity=Severity.WARNING,
             message=f"the members of etcd are not those of haop.toml: it {' and '.join((*more, *fewer))}",
-            hint="haop up",
+            hint=only_up(),
         )
 
 
@@ -223,7 +224,7 @@ def _failed_fences(spec: ClusterSpec, keys: survey.EtcdKeys) -> Iterator[Finding
 def _misplaced(spec: ClusterSpec, name: str, address: str, *, is_leader: bool) -> Finding:
     addresses = {node.name: f"{spec.hosts.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
     differs = f"haop.toml has it at {addresses[name]}" if name in addresses else "haop.toml does not have it"
-    hint = "if haop.toml is right: haop up; else correct it"
+    hint = Hint("if haop.toml is right: haop up; else correct it", "up")
     if is_leader:
         message = f"the primary is {name} at {address}, but {differs}"
         return Finding(code="primary-not-in-haop-toml", severity=Severity.ERROR, message=message, hint=hint)
@@ -231,5 +232,7 @@ def _misplaced(spec: ClusterSpec, name: str, address: str, *, is_leader: bool) -
         code="member-not-in-haop-toml",
         severity=Severity.ERROR,
         message=f"Patroni can promote {name} at {address}, but {differs}",
-        hint=f"{hint}. If haop cannot reach that machine, there: docker stop {spec.name}-{name}-1",
+        hint=Hint(
+            f"{hint}. If haop cannot reach that machine, there: docker stop {spec.name}-{name}-1", includes=[hint]
+        ),
     )

@@ -19,6 +19,7 @@ from haop.engines.patroni.survey import EtcdKeys
 from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.etcd import client
 from haop.model.config.hosts import VOTER
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.project.audit import audited
 from haop.runtimes.hosts import deployment
@@ -51,7 +52,9 @@ class HostChanges:
         if switch := self._switch:
             lines.insert(0, f"switch over {switch}: haop.toml removes {switch.old}, or moves it")
         if (switch or self._moved_nodes) and dynamic_configuration.is_paused(self._nodes):
-            raise Refused("Patroni is paused, so it cannot move a node", hint="haop guard resume, then haop up")
+            raise Refused(
+                "Patroni is paused, so it cannot move a node", hint=Hint("haop guard resume, then haop up", "up")
+            )
         return lines
 
     def _merge_deployment(self) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from haop.engines.patroni.survey import EtcdKeys
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.status import ClusterStatus, Reachable
 from haop.model.text import size
 
@@ -32,14 +33,20 @@ def findings(status: ClusterStatus, keys: EtcdKeys) -> Iterator[Finding]:
             code="lag-above-limit",
             severity=Severity.INFO,
             message=f"no automatic failover at this moment: {behind}",
-            hint=f"wait until it catches up; to allow a failover that loses more: raise {_KEY}, then haop up",
+            hint=Hint(
+                f"wait until it catches up; to allow a failover that loses more: raise {_KEY}, then haop up", "up"
+            ),
         )
     else:
         yield Finding(
             code="lag-prevents-failover",
             severity=Severity.ERROR,
             message=f"Patroni promotes no standby: {behind}",
-            hint="start the last primary: haop up; to go on without its last writes: haop failover --accept-loss",
+            hint=Hint(
+                "start the last primary: haop up; to go on without its last writes: haop failover --accept-loss",
+                "failover",
+                "up",
+            ),
         )
 
 

@@ -13,6 +13,7 @@ from haop.engines.patroni.services import standby_of
 from haop.errors import HaopError, Refused
 from haop.model.config.hosts import PACES
 from haop.model.config.sections import layout
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, Kind
 from haop.model.status import ClusterStatus
@@ -137,7 +138,7 @@ def retire(nodes: PatroniNodes, progress: Progress) -> Lsn:
         path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
         state = control.parse(nodes.hosts.containers(primary.name).files.read(primary.name, path) or b"")
     if not state.clean:
-        raise HaopError(f"{primary.name} did not shut down cleanly", hint="haop up; then repeat it")
+        raise HaopError(f"{primary.name} did not shut down cleanly", hint=Hint("haop up; then repeat it", "up"))
     return state.checkpoint
 
 

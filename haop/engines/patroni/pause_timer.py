@@ -8,6 +8,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError, Refused
 from haop.etcd import client
 from haop.model.config.hosts import WATCHER
+from haop.model.hint import Hint
 from haop.model.service import State
 
 __all__ = ["FLAG", "start"]
@@ -24,7 +25,7 @@ def start(nodes: PatroniNodes, seconds: float) -> None:
     if seconds > _LONGEST_SECONDS:
         raise Refused("--for is too long", hint="omit --for to pause until haop guard resume")
     if not any(_can_resume(nodes, f"{WATCHER}{host}") for host in nodes.spec.watched_hosts):
-        hint = "omit --for; or set watch = true under [patroni], and run: haop up"
+        hint = Hint("omit --for; or set watch = true under [patroni], and run: haop up", "up")
         raise Refused("no watcher of this version of haop runs, so nothing would end the pause", hint=hint)
     client.put(nodes.voters(), nodes.project.tls, nodes.key(KEY), "", seconds=math.ceil(seconds))
 

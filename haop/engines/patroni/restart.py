@@ -8,6 +8,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import Switchover, await_primary
 from haop.engines.primary_setup import primary_of
 from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.model.hint import only_up
 from haop.model.service import State
 from haop.model.settings import Restarts
 from haop.postgres import settings
@@ -39,7 +40,7 @@ def restart(
     """
     for name in only or ():
         if nodes.runtime.state(name).state is not State.RUNNING:
-            raise Refused(f"{name} is not running", hint="start it: haop up")
+            raise Refused(f"{name} is not running", hint=only_up("start it"))
     primary = primary_of(nodes)
     dynamic_configuration.converge(nodes, primary)
     names = [node.name for node in nodes.spec.nodes if only is None or node.name in only]

@@ -14,6 +14,7 @@ from haop.engines.patroni.survey import run_on_volume
 from haop.errors import HaopError
 from haop.etcd import client
 from haop.model.config.sections import layout
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.postgres import control
 from haop.runtimes.base import RESTORED
@@ -64,7 +65,9 @@ def complete(nodes: PatroniNodes) -> None:
     for name in order:  # the primary last, to prevent a failover
         runtime.stop(name)
     if left := [name for name in order if runtime.state(name).state not in {State.STOPPED, State.ABSENT}]:
-        raise HaopError(f"{left[0]} has not stopped, so its data cannot be replaced", hint="haop status, then haop up")
+        raise HaopError(
+            f"{left[0]} has not stopped, so its data cannot be replaced", hint=Hint("haop status, then haop up", "up")
+        )
     for name in order:
         leave = keep if name == primary else 'rm -rf "$PGDATA.old"; mv "$PGDATA" "$PGDATA.old"'
         script = f'if [ -d "$PGDATA" ]; then {leave}; fi'

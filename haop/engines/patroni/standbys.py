@@ -8,6 +8,7 @@ from pathlib import PurePosixPath
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Rejoining
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import NoPrimary, Refused
+from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.system.progress import Progress
@@ -59,7 +60,7 @@ class Rebuild:
         """
         _require_standby(self._nodes, self._node)
         if self._nodes.runtime.state(self._node).state is not State.RUNNING:
-            raise Refused(f"{self._node} is not running", hint="start it: haop up")
+            raise Refused(f"{self._node} is not running", hint=only_up("start it"))
         settings = self._nodes.hosts.containers(self._node).files.read(self._node, _SETTINGS) or b"{}"
         has_hook = "create_replica_methods" in json.loads(settings).get("postgresql", {})  # else of an earlier release
         kept = "is kept" if has_hook else "is lost, unless you run haop up first"
@@ -95,6 +96,6 @@ def _require_standby(nodes: PatroniNodes, name: str) -> None:
     """
     primaries = [node.name for node in nodes.observe().primaries]
     if name in primaries:
-        raise Refused(f"{name} is the primary", hint="to make it a standby: haop switchover")
+        raise Refused(f"{name} is the primary", hint=Hint("to make it a standby: haop switchover", "switchover"))
     if not primaries:
         raise NoPrimary(f"no primary for {name} to follow", hint="haop status")

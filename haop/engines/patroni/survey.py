@@ -16,6 +16,7 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.etcd import client
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
 from haop.model.history import History, order
 from haop.model.lsn import Lsn
 from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promote
@@ -79,7 +80,7 @@ def most_advanced(found: Mapping[str, DataDirectory], last_leader: LastLeader | 
         each = ", ".join(f"{name} has {data.system} ({data})" for name, data in found.items())
         raise Refused(
             f"the nodes have different databases, by their system identifiers: {each}",
-            hint="haop down; on its host, delete the volume of each node with the wrong one; then haop up",
+            hint=Hint("haop down; on its host, delete the volume of each node with the wrong one; then haop up", "up"),
         )
     leader = last_leader.leader if last_leader else None
     preferred = sorted(found, key=lambda name: (not found[name].primary, name != leader))

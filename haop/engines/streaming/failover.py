@@ -13,6 +13,7 @@ from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.salvage import salvage_wal
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.hint import Hint, only_up
 from haop.model.history import History
 from haop.model.lsn import Lsn
 from haop.model.promotion import Accept, Verdict, after_salvage, most_advanced, standby_copies
@@ -68,7 +69,7 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
     if not status.standbys:
         hint = hints.without_primary(members, status)
         if any(role is Role.PRIMARY for role in roles.values()):
-            hint = "start the nodes: haop up"
+            hint = only_up("start the nodes")
         raise NoPrimary("no standby answers: there is nothing to promote", hint=hint)
     chosen = candidate(status, to)
     verdict = candidates.of_standby(members, status, chosen, standby_copies(status), policy.accept, dead=fence)
@@ -387,7 +388,9 @@ def require_no_primary(status: ClusterStatus) -> None:
         name = status.primaries[0].name
         raise Refused(
             f"{name} is primary and answers; a failover only replaces a failed primary",
-            hint="planned change: haop switchover; rehearsal of a failure: haop drill failover",
+            hint=Hint(
+                "planned change: haop switchover; rehearsal of a failure: haop drill failover", "drill", "switchover"
+            ),
         )
     if refusing := status.refusing_primary:
         raise Refused(f"{refusal(refusing)}; a failover only replaces a failed primary", hint=remedy(refusing))
@@ -402,7 +405,7 @@ def candidate(status: ClusterStatus, to: str | None) -> str:
     for name in most_advanced(standby_copies(status)):
         if to in {None, name}:
             return name
-    hint = "start it: haop up; or leave the choice to haop: haop failover" if to else "haop up"
+    hint = Hint("start it: haop up; or leave the choice to haop: haop failover", "failover", "up") if to else only_up()
     raise Refused(f"{to} is not a standby that answers" if to else "no standby answers", hint=hint)
 
 

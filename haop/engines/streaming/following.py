@@ -5,6 +5,7 @@ from pathlib import PurePosixPath
 
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, NoPrimary, PrimaryChanged
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
@@ -92,7 +93,11 @@ def _all_stream(members: Members, status: ClusterStatus, names: frozenset[str]) 
         service = members.runtime.state(name)
         # Docker may restart a node that needs a rebuild again and again: it is running for a moment each time.
         if service.needs_rebuild or service.state in {State.STOPPED, State.ABSENT}:
-            hint = f"clone it again: haop rebuild {name}" if service.needs_rebuild else f"haop logs --node {name}"
+            hint = (
+                Hint(f"clone it again: haop rebuild {name}", "rebuild")
+                if service.needs_rebuild
+                else f"haop logs --node {name}"
+            )
             raise HaopError(_exit_message(members, name), hint=hint)
         _require_able_to_follow(members, status, name)
         if not status.streams(name):
@@ -104,9 +109,12 @@ def _require_able_to_follow(members: Members, status: ClusterStatus, name: str) 
     """Raise if waiting is pointless: the timelines diverged, or the WAL was removed."""
     node, slot = status.node(name), status.slot(members.spec.node(name).slot)
     if isinstance(node, Reachable) and (why := status.diverged(node)):
-        raise HaopError(f"{name} cannot follow the primary: {why}", hint=f"make it a standby again: haop rejoin {name}")
+        raise HaopError(
+            f"{name} cannot follow the primary: {why}",
+            hint=Hint(f"make it a standby again: haop rejoin {name}", "rejoin"),
+        )
     if slot and slot.wal_status == "lost" and isinstance(node, Reachable) and not status.streams(name):
-        raise HaopError(wal_removed(name), hint=f"clone it again: haop rebuild {name}")
+        raise HaopError(wal_removed(name), hint=Hint(f"clone it again: haop rebuild {name}", "rebuild"))
 
 
 def _exit_message(members: Members, name: str) -> str:

@@ -14,6 +14,7 @@ from haop.engines.streaming.following import restart_as_standby
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.sync_standbys import SyncStandbys
 from haop.errors import HaopError
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.promotion import Accept
 from haop.model.server import Role, Slot
@@ -157,7 +158,9 @@ def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:
     if rebuild and (_is_lost(slot) or members.data.rebuilding(name)):
         return _clone(members, status, name, primary)
     if _is_lost(slot):
-        raise HaopError(f"{primary} no longer has the WAL that {name} needs", hint=f"haop rebuild {name}")
+        raise HaopError(
+            f"{primary} no longer has the WAL that {name} needs", hint=Hint(f"haop rebuild {name}", "rebuild")
+        )
     try:
         restart_as_standby(members, status, name)
     except HaopError:  # it can neither follow nor be rewound

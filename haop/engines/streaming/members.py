@@ -24,6 +24,7 @@ from haop.model import authentication
 from haop.model.config.sections import SERVER_ENV, layout
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
+from haop.model.hint import Hint
 from haop.model.history import History
 from haop.model.lsn import Lsn
 from haop.model.promotion import most_advanced, standby_copies
@@ -110,8 +111,11 @@ class Members(Nodes):
             raise Refused(
                 f"{self._tls} has no certificate authority, but {' and '.join(running)} run with certificates of one: "
                 f"they were started from {origin}",
-                hint=f"copy .env and .haop from {origin} or from a backup; or, with an outage: haop down, then haop up "
-                "(creates a new authority; applications need its ca.crt)",
+                hint=Hint(
+                    f"copy .env and .haop from {origin} or from a backup; or, with an outage: haop down, then haop up "
+                    "(creates a new authority; applications need its ca.crt)",
+                    "up",
+                ),
             )
 
     def role_on_disk(self, name: str) -> Role | None:
@@ -245,14 +249,16 @@ class Members(Nodes):
     def primary_for(self, status: ClusterStatus, node: str) -> str:
         """The primary for `node` to follow. Of two primaries, the one that is ahead; if neither is, the other one."""
         if not status.primaries:
-            raise no_primary_error(status, f"no primary for {node} to follow", "see why: haop status; or haop failover")
+            raise no_primary_error(
+                status, f"no primary for {node} to follow", Hint("see why: haop status; or haop failover", "failover")
+            )
         ahead, *others = status.primaries
         if ahead.name != node:
             return ahead.name
         for other in others:
             if History.of(ahead.server).is_rival(History.of(other.server)):
                 return other.name
-        raise Refused(f"{node} is the primary", hint="to make it a standby: haop switchover")
+        raise Refused(f"{node} is the primary", hint=Hint("to make it a standby: haop switchover", "switchover"))
 
     def needs_rewind(self, status: ClusterStatus, name: str) -> bool:
         """Whether the node is a former primary or a running, diverged standby. The node script decides for others."""

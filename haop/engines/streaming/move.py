@@ -5,6 +5,7 @@ from haop.engines.nodes import await_final_record
 from haop.engines.streaming import candidates
 from haop.engines.streaming.members import Members, shutdown_checkpoint, stop_cleanly
 from haop.errors import HaopError
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.promotion import most_advanced, standby_copies
 from haop.model.service import State
@@ -31,7 +32,7 @@ def retire(members: Members, progress: Progress) -> Lsn:
         for node in (primary, *(node for node in observed.nodes if node is not primary)):
             members.data.fence(node.name)
     if last is None:
-        raise HaopError(f"{primary.name} did not shut down cleanly", hint="haop up; then repeat it")
+        raise HaopError(f"{primary.name} did not shut down cleanly", hint=Hint("haop up; then repeat it", "up"))
     return last
 
 

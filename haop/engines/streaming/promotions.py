@@ -20,6 +20,7 @@ from pathlib import Path, PurePosixPath
 from haop.engines.base import EventCallback
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.project import Project
 from haop.runtimes.base import Data
@@ -183,5 +184,5 @@ def enforce_fences(data: Data, spec: ClusterSpec, candidate: str) -> None:
         if node.name != candidate and (server := data.enforce(node.name)):
             raise HaopError(
                 f"no standby promoted: {node.name} is fenced, but was started again ({server}, now killed)",
-                hint="run it again: haop failover",
+                hint=Hint("run it again: haop failover", "failover"),
             )

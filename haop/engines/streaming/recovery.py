@@ -6,6 +6,7 @@ from contextlib import suppress
 from haop.engines.streaming import candidates, following, hints
 from haop.engines.streaming.members import Members
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
+from haop.model.hint import Hint
 from haop.model.promotion import Accept
 from haop.model.server import Role
 from haop.model.service import State
@@ -158,7 +159,7 @@ def accepts_writes(node: NodeStatus) -> bool:
     """
     if isinstance(node, Reachable) and node.server.role is Role.STANDBY:
         message = f"{node.name} is still a standby: its promotion was interrupted"
-        raise NoPrimary(message, hint="promote it: haop failover")
+        raise NoPrimary(message, hint=Hint("promote it: haop failover", "failover"))
     return isinstance(node, Reachable) and not node.service.intruder
 
 

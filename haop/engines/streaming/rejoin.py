@@ -8,6 +8,7 @@ from haop.engines.streaming import sync_standbys, unconfirmed_standbys
 from haop.engines.streaming.following import await_streaming, lost_slot_remark, restart_as_standby, wal_removed
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, Refused
+from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, put_back_error
@@ -50,10 +51,10 @@ def plan_rejoin(members: Members, status: ClusterStatus, node: str) -> Rejoining
     if status.streams(node):
         return Rejoining(f"{node} is already streaming from {primary}: nothing to do")
     if slot and slot.wal_status == "lost" and not members.data.rebuilding(node):
-        raise Refused(wal_removed(node), hint=f"clone it again: haop rebuild {node}")
+        raise Refused(wal_removed(node), hint=Hint(f"clone it again: haop rebuild {node}", "rebuild"))
     if status.node(node).service.needs_rebuild:
         message = f"{node} can neither follow {primary} nor be rewound"
-        raise Refused(message, hint=f"clone it again: haop rebuild {node}")
+        raise Refused(message, hint=Hint(f"clone it again: haop rebuild {node}", "rebuild"))
     if not members.needs_rewind(status, node):
         return Rejoining(f"start {node} as a standby of {primary}")
     summary = f"make {node} a standby of {primary}; discard writes that only {node} has, but keep their WAL"
@@ -220,5 +221,5 @@ class Rebuild:
             remark = lost_slot_remark(self._members, self._members.observe(), self._node)
             raise HaopError(
                 f"rebuild of {self._node} failed: {self._members.exit_reason(self._node)}{remark}",
-                hint=f"fix the cause, then run: haop rebuild {self._node}",
+                hint=Hint(f"fix the cause, then run: haop rebuild {self._node}", "rebuild"),
             )

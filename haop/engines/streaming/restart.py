@@ -10,6 +10,7 @@ from haop.engines.streaming.members import Members, stop_cleanly
 from haop.engines.streaming.switchover import Switchover
 from haop.errors import HaopError, PrimaryChanged, Refused
 from haop.model import external_files
+from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus, Reachable, no_primary_error
@@ -55,13 +56,13 @@ def in_place(members: Members, name: str, progress: Progress, note: EventCallbac
         HaopError: it did not start again.
     """
     if (service := members.runtime.state(name)).state is not State.RUNNING:
-        hint = f"clone it again: haop rebuild {name}" if service.needs_rebuild else "start it: haop up"
+        hint = Hint(f"clone it again: haop rebuild {name}", "rebuild") if service.needs_rebuild else only_up("start it")
         raise Refused(f"{name} is not running: {service.state}", hint=hint)
     is_primary = members.may_be_primary(name)
     if is_primary and (raised := [each for each in pending(members).of(name) if each.raised]):
         raise Refused(
             f"{name} is the primary, and would have higher settings than its standbys: {', '.join(map(str, raised))}",
-            hint="restart the standbys first: haop restart --rolling",
+            hint=Hint("restart the standbys first: haop restart --rolling", "restart"),
         )
     _restart(members, name, progress, note, is_primary=is_primary)
 
@@ -171,7 +172,7 @@ def _restart(
 def _accepts_writes(members: Members, name: str) -> bool:
     observed = members.observe()
     if (node := observed.node(name)).service.state is State.STOPPED:
-        hint = "fix the cause, for example a setting in haop.toml, then start it again: haop up"
+        hint = Hint("fix the cause, for example a setting in haop.toml, then start it again: haop up", "up")
         raise HaopError(f"the primary {name} ended: {members.exit_reason(name)}", hint=hint)
     return node in observed.primaries
 

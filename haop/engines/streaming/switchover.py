@@ -12,6 +12,7 @@ from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members, shutdown_checkpoint, stopped
 from haop.engines.streaming.rejoin import rejoin
 from haop.errors import HaopError, PrimaryChanged, Refused
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable
@@ -196,9 +197,9 @@ class Switchover:
         try:
             primary = self._restore_primary()
         except HaopError as error:
-            return f"{self.plan.old} could not be made primary again: {error.message}; haop up"
+            return Hint(f"{self.plan.old} could not be made primary again: {error.message}; haop up", "up")
         self._note("is primary", primary)
-        return f"{primary} is primary, no writes are lost; start the other nodes: haop up"
+        return Hint(f"{primary} is primary, no writes are lost; start the other nodes: haop up", "up")
 
     def _restore_primary(self) -> str:
         if self._runtime.state(self.plan.old).state is not State.STOPPED:
@@ -212,5 +213,6 @@ class Switchover:
 def _refusal(error: HaopError) -> Refused:
     """For an error before the primary was asked to stop."""
     return Refused(
-        f"switchover not started: {error.message}", hint=f"nothing was changed; {error.hint or 'haop status'}"
+        f"switchover not started: {error.message}",
+        hint=Hint(f"nothing was changed; {error.hint or 'haop status'}", includes=[error.hint]),
     )

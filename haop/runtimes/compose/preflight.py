@@ -11,6 +11,7 @@ from haop import project as projects
 from haop.errors import HaopError, OtherVersion, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
+from haop.model.hint import Hint
 from haop.postgres.log import startup_errors
 from haop.project import CONFIG, Project
 from haop.runtimes.base import Step
@@ -208,9 +209,12 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
     if (found := re.search(r"\(PostgreSQL\) (\d+)", output)) and int(found[1]) != spec.postgres:
         raise OtherVersion(
             f"the image {node_image(spec)} has PostgreSQL {found[1]}; haop.toml says postgres = {spec.postgres}",
-            hint=f"if the cluster is new or was created with this image: haop down, set postgres = {found[1]} in "
-            f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}. "
-            "To change the version of existing data: haop upgrade --to VERSION",
+            hint=Hint(
+                f"if the cluster is new or was created with this image: haop down, set postgres = {found[1]} in "
+                f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}. "
+                "To change the version of existing data: haop upgrade --to VERSION",
+                "up",
+            ),
             found=int(found[1]),
         )
 

@@ -23,6 +23,7 @@ from haop.model import authentication
 from haop.model import settings as session
 from haop.model.config.sidecar import LINK, LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.hint import only_up
 from haop.model.service import (
     ENDED,
     Endpoint,
@@ -394,7 +395,7 @@ class ComposeRuntime(Runtime):
             self.stack.containers.start(service.name)
         except HaopError as error:
             if problem := container_logs.port_problem(error.message):
-                error.hint = start_hint(problem, "haop up")
+                error.hint = start_hint(problem, only_up())
             raise
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:

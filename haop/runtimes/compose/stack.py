@@ -12,6 +12,7 @@ from haop.docker.compose import Compose
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
+from haop.model.hint import Hint, only_up
 from haop.model.service import Service
 from haop.project import ENV, Project, applied, claims, guard_hold, locks, records
 from haop.project.placement import HOMES, NotPlaced, Placement
@@ -141,7 +142,9 @@ class ContainerCreator:
             raise
         if containers.wait(APPLY):
             reason = " / ".join(containers.log(APPLY, None, follow=False, last=3))
-            raise HaopError(f"cannot apply the configuration: {reason}", hint="remove the cause, then: haop up")
+            raise HaopError(
+                f"cannot apply the configuration: {reason}", hint=Hint("remove the cause, then: haop up", "up")
+            )
         if not project.placement.no_home and project.records == project.state:
             raise _without_home(f"this machine and Docker do not have the same {HOMES}")
         locks.COMMAND.follow(project)
@@ -179,7 +182,7 @@ class ContainerCreator:
         from haop.docker import definitions  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         if guard_hold.down_since(self._project) or not self._definition(name).exists():
-            raise HaopError(f"{name} has no container", hint="create it: haop up")
+            raise HaopError(f"{name} has no container", hint=only_up("create it"))
         definitions.create(self._containers, name, json.loads(self._definition(name).read_bytes()))
 
     def remember(self, name: str) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from haop.errors import HaopError, Refused
+from haop.model.hint import only_up
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.stack import FILES, HostStack, on_each
 
@@ -42,7 +43,7 @@ def inject(
     if cut and (reason := obstacle(stack)):
         raise Refused(reason)
     if not (found := stack.containers.inspect(node)):
-        raise HaopError(f"{node} has no container", hint="haop up")
+        raise HaopError(f"{node} has no container", hint=only_up())
     request = {
         "seconds": SECONDS,
         "ssh": ssh.ssh_port(stack.host),

@@ -16,6 +16,7 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config.hosts import VOTER, WATCHDOG, HostSpec, watchdog_hint
 from haop.model.config.spec import node_image
+from haop.model.hint import only_up
 from haop.model.service import Kind, Service
 from haop.project import ENV, Project
 from haop.runtimes.compose import preflight
@@ -239,7 +240,7 @@ class HostStack:
         """Change one of the files that `provide` has written; its next call writes them all again."""
         found, content = self.containers.inspect(service), self.containers.files.read(service, FILES / file)
         if not found or not content:
-            raise HaopError(f"{service} has no file {FILES / file}", hint="haop up")
+            raise HaopError(f"{service} has no file {FILES / file}", hint=only_up())
         changed = {_DIGEST: "", file: change(content.decode())}
         self.containers.files.put(service, FILES, packed(changed, _owner(found["Config"]["User"])))
 

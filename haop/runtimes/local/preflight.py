@@ -12,6 +12,7 @@ from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import NodeSpec, upgrade_hint
+from haop.model.hint import Hint
 from haop.postgres.binaries import Installation
 from haop.postgres.log import startup_errors
 from haop.project import Project
@@ -58,7 +59,7 @@ def check_data(data: Path, major: int, cluster: Path) -> None:
         if str(system) != ours:
             raise Refused(
                 f"{data} belongs to another cluster (system identifier {system}, not {ours})",
-                hint="move it to another folder, then clone the node again: haop up",
+                hint=Hint("move it to another folder, then clone the node again: haop up", "up"),
             )
 
 

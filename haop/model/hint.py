@@ -1,0 +1,52 @@
+"""A hint that asks for a command which changes the cluster. Decisions read its commands, never its text.
+
+Any other hint is a plain string.
+"""
+
+from collections.abc import Iterable
+from typing import Literal, Self, TypeAlias
+
+Command: TypeAlias = Literal[
+    "adopt", "drill", "failover", "rebuild", "rejoin", "restart", "restore", "switchover", "up"
+]
+
+
+class Hint(str):
+    """The text, with the commands that it names. `includes` are the other hints that are part of the text.
+
+    `+` keeps the commands. An f-string, JSON and a stored record have only the text.
+
+    >>> clone = Hint("haop rebuild db2", "rebuild")
+    >>> sorted(("first " + Hint(f"haop up, else {clone}", "up", includes=[clone])).commands)
+    ['rebuild', 'up']
+    """
+
+    commands: frozenset[Command]
+
+    def __new__(cls, text: str, *commands: Command, includes: Iterable[str | None] = ()) -> Self:
+        hint = super().__new__(cls, text)
+        hint.commands = frozenset(commands).union(*map(commands_of, includes))
+        return hint
+
+    def __add__(self, other: str) -> "Hint":
+        return Hint(f"{self}{other}", includes=[self, other])
+
+    def __radd__(self, other: str) -> "Hint":
+        return Hint(f"{other}{self}", includes=[other, self])
+
+
+class OnlyUp(Hint):
+    """`haop up` is all that there is to do, so a command that includes it can take its place."""
+
+
+def only_up(purpose: str | None = None) -> str:
+    """The hint to run `haop up`, and nothing else.
+
+    >>> only_up(), only_up("start it")
+    ('haop up', 'start it: haop up')
+    """
+    return OnlyUp(f"{purpose}: haop up" if purpose else "haop up", "up")
+
+
+def commands_of(hint: str | None) -> frozenset[Command]:
+    return hint.commands if isinstance(hint, Hint) else frozenset()
