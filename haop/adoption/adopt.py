@@ -23,6 +23,7 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.operations import placement, render, status, up
 from haop.operations.init import write_project
@@ -57,7 +58,7 @@ def execute(
     """
     state = _write(folder, adoption) if isinstance(adoption, Adoption) else adoption
     if state.released:
-        raise Refused("haop adopt --undo was interrupted", hint="complete it: haop adopt --undo")
+        raise Refused("haop adopt --undo was interrupted", hint=Hint("complete it: haop adopt --undo", "adopt"))
     try:
         try:
             return _execute(placement.for_up(Cluster.of(load(folder)), progress), state, progress, passwords)
@@ -66,7 +67,9 @@ def execute(
     except _RehearsalFailed as error:
         _abandon(folder, state)
         message = f"the rehearsal failed, and {state.container} is unchanged: {error.message}"
-        raise Refused(message, hint=error.hint or "remove the cause, then run haop adopt again") from error
+        raise Refused(
+            message, hint=error.hint or Hint("remove the cause, then run haop adopt again", "adopt")
+        ) from error
 
 
 class _RehearsalFailed(HaopError):
@@ -128,7 +131,7 @@ def _take_over(
     if state.dump and is_first:
         state = _restore(cluster, state, docker, progress, passwords)
     elif state.dump and not state.done:
-        _require_unchanged(cluster, state, state.dump.checksum, hint="return to it: haop adopt --undo")
+        _require_unchanged(cluster, state, state.dump.checksum, hint=Hint("return to it: haop adopt --undo", "adopt"))
     elif not state.prepared:
         _prepare(cluster, state, docker, progress, passwords)
         state = state.save(folder, prepared=True)
@@ -194,7 +197,9 @@ def _prepare(
     """Run every step that can be done, and can fail, while the old server still runs."""
     old, spec = docker.find(state.container), cluster.project.spec
     if not old.running:
-        raise HaopError(f"{old.name} is not running", hint=f"docker start {old.name}, then run haop adopt again")
+        raise HaopError(
+            f"{old.name} is not running", hint=Hint(f"docker start {old.name}, then run haop adopt again", "adopt")
+        )
     if node_image(spec).startswith(f"haop-adopted-{spec.name}:"):
         docker.tag(old, node_image(spec))
     _rehearse(cluster, state, progress)
@@ -336,7 +341,10 @@ def _switch(
             if lines:
                 runtime.kill(_ENDPOINT)
             if not lines or (has_run and SYSTEM_CLOCK.now().timestamp() >= held_until):
-                hint = "clients may have written meanwhile; see: haop status; to return without that: haop adopt --undo"
+                hint = Hint(
+                    "clients may have written meanwhile; see: haop status; to return without that: haop adopt --undo",
+                    "adopt",
+                )
                 raise HaopError(error.message, hint=hint) from error
         raise proof.Failed(error.message) from error
     if lines:
@@ -350,7 +358,7 @@ def _verify_resumed(cluster: Cluster, state: Record, progress: Progress) -> None
         with progress.step(f"connect as {cluster.project.spec.owner}"), proof.client(cluster, state) as client:
             proof.verify(cluster, state, client, {})
     except proof.Failed as error:
-        raise HaopError(error.message, hint="see: haop status; to go back: haop adopt --undo") from error
+        raise HaopError(error.message, hint=Hint("see: haop status; to go back: haop adopt --undo", "adopt")) from error
 
 
 def _undone(cluster: Cluster, progress: Progress, error: HaopError) -> HaopError:
@@ -360,12 +368,14 @@ def _undone(cluster: Cluster, progress: Progress, error: HaopError) -> HaopError
         with defer_signals():
             undo.execute(cluster, state, progress)
     except HaopError as second:
-        both = _Undone(f"{error.message}; then the return failed: {second.message}", hint="haop adopt --undo")
+        both = _Undone(
+            f"{error.message}; then the return failed: {second.message}", hint=Hint("haop adopt --undo", "adopt")
+        )
         for note in getattr(second, "__notes__", ()):  # whether the database runs
             both.add_note(note)
         return both
     message = f"the adoption was undone, and {state.container} runs as before: {error.message}"
-    return _Undone(message, hint="remove the cause, then run haop adopt again")
+    return _Undone(message, hint=Hint("remove the cause, then run haop adopt again", "adopt"))
 
 
 @contextmanager
@@ -377,6 +387,10 @@ def _resumable(folder: Path, state: Record) -> Iterator[None]:
         raise
     except HaopError as error:
         resume = f"run it again to resume: {state.command(folder)}"
-        hint = f"{error.hint}; then {resume}" if error.hint and "haop adopt" not in error.hint else error.hint or resume
+        hint = (
+            Hint(f"{error.hint}; then {resume}", includes=[error.hint])
+            if error.hint and "haop adopt" not in error.hint
+            else error.hint or resume
+        )
         kind = HaopError if isinstance(error, Refused) else type(error)
         raise kind(error.message, hint=resume if hint == "run haop adopt again" else hint) from error

@@ -19,6 +19,7 @@ from haop.docker.engine import connect, podman_version, require_capable, run_ins
 from haop.docker.volumes import exists, servers, users
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
+from haop.model.hint import Hint
 from haop.postgres.connection import Login, query
 from haop.runtimes import work
 from haop.system.files import shipped
@@ -304,11 +305,16 @@ class OldContainerClient:
         foreign_users = [c for c in users(self._client, taken.volume) if IDENTITY not in c["Labels"]]
         if others := [c["Names"][0].lstrip("/") for c in foreign_users]:
             raise HaopError(
-                f"container {', '.join(others)} uses {taken.volume}", hint="stop it, then run haop adopt again"
+                f"container {', '.join(others)} uses {taken.volume}",
+                hint=Hint("stop it, then run haop adopt again", "adopt"),
             )
         code, output = self._in_volume(_MOVE, image, taken, {"CLUSTER": cluster})
         if code:
-            hint = f"docker start {container}, then run haop adopt again" if code == 3 else "run haop adopt again"
+            hint = (
+                Hint(f"docker start {container}, then run haop adopt again", "adopt")
+                if code == 3
+                else Hint("run haop adopt again", "adopt")
+            )
             raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
 
     def require_no_server(self, taken: AdoptedVolume) -> None:
@@ -326,7 +332,9 @@ class OldContainerClient:
         code, output = self._in_volume(_MOVE_BACK, image, taken, {"SLOTS": " ".join(slots)})
         if code:
             kind = Refused if code in {3, 4} else HaopError
-            raise kind(f"cannot give back {taken.volume}: {output}", hint="run it again: haop adopt --undo")
+            raise kind(
+                f"cannot give back {taken.volume}: {output}", hint=Hint("run it again: haop adopt --undo", "adopt")
+            )
 
     def _in_volume(self, script: str, image: str, taken: AdoptedVolume, more: Mapping[str, str]) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""

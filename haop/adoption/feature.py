@@ -12,6 +12,7 @@ from haop.cluster import Cluster, access, adopted_volume
 from haop.cluster.feature import Feature
 from haop.errors import NoPrimary
 from haop.model.finding import Finding
+from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -97,8 +98,9 @@ class AdoptionFeature(Feature):
         if (
             cluster.project.spec.application.hosts_endpoint and cluster.project.spec.application.service
         ):  # over hosts haop neither sets that password nor looks for it
-            hint = (
-                "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up"
+            hint = Hint(
+                "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up",
+                "up",
             )
             return [replace(each, hint=hint) if each.code == "application-refused" else each for each in findings]
         if cluster.project.spec.application.shares_machine and "application-refused" in codes:

@@ -23,6 +23,7 @@ from haop.errors import HaopError
 from haop.guard import application_stack
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.project import STATE, applied
@@ -136,7 +137,7 @@ def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
                 severity=Severity.WARNING,
                 node=name,
                 message=f"the adopted volume is incomplete, and a copy of it may lack commits: {why}",
-                hint="haop up; then stop your stack again",
+                hint=Hint("haop up; then stop your stack again", "up"),
             )
 
 
@@ -147,7 +148,7 @@ def _outdated_clients(cluster: Cluster) -> Iterator[Finding]:
             code="clients-outdated",
             severity=Severity.WARNING,
             message=f"pg_dump in {service} is not of PostgreSQL {cluster.project.spec.postgres}, so dumps may fail",
-            hint=f"haop up; or in the folder of your Compose file: docker compose up --detach {service}",
+            hint=Hint(f"haop up; or in the folder of your Compose file: docker compose up --detach {service}", "up"),
         )
 
 
@@ -164,7 +165,9 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
             code="service-replaced",
             severity=Severity.ERROR,
             message=f"{missing or f'Compose was run without {file}'}: {started}; the cluster's data are unchanged",
-            hint=f"write them again: haop adopt {service}" if missing else f"docker compose up --detach {service}",
+            hint=Hint(f"write them again: haop adopt {service}", "adopt")
+            if missing
+            else f"docker compose up --detach {service}",
         )
     elif missing:
         yield _note(

@@ -19,6 +19,7 @@ from haop.docker.containers import Containers
 from haop.docker.volumes import exists
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import node_image
+from haop.model.hint import Hint
 from haop.operations import init
 from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
@@ -66,7 +67,9 @@ def plan(
         if reference == old.service != old.name and not (is_here or directory) and override.default_file(base):
             raise Refused(
                 f"this folder's Compose project has no container of {reference}; {old.name} belongs to another one",
-                hint=f"start it: docker compose up --detach; for the other one: haop adopt {old.name} DIR",
+                hint=Hint(
+                    f"start it: docker compose up --detach; for the other one: haop adopt {old.name} DIR", "adopt"
+                ),
             )
         name = options.name or (name_from(directory.resolve()) if directory else _name(old))
         folder = (base / (directory or name)).resolve()
@@ -129,9 +132,12 @@ def _require_local_files(old: OldContainer) -> None:
         raise Refused(
             f"the Compose files of {old.name} are not on this machine's disk, in {old.project.folder}: a tool such as "
             "Portainer or Coolify may manage them, or they were moved",
-            hint=f"adopt it into a folder of its own: haop adopt {old.name} DIR; then, in that tool, remove the "
-            "service, and attach the application to the cluster's network, where db:5432 leads to the primary. If "
-            "they were moved, first run in their folder: docker compose up --detach --force-recreate",
+            hint=Hint(
+                f"adopt it into a folder of its own: haop adopt {old.name} DIR; then, in that tool, remove the "
+                "service, and attach the application to the cluster's network, where db:5432 leads to the primary. If "
+                "they were moved, first run in their folder: docker compose up --detach --force-recreate",
+                "adopt",
+            ),
         )
 
 
@@ -163,10 +169,10 @@ def _resumed(folder: Path, found: Record, options: AdoptOptions) -> tuple[Path, 
     if options.postgres or options.image:
         spec = load(folder).spec
         if options.postgres not in {None, spec.postgres} or options.image not in {None, node_image(spec)}:
-            hint = "run it without --postgres and --image; or begin again after: haop adopt --undo"
+            hint = Hint("run it without --postgres and --image; or begin again after: haop adopt --undo", "adopt")
             raise Refused(f"the cluster in {folder} has the image {node_image(spec)} already", hint=hint)
     if options.stop_with_stack is not None and options.stop_with_stack != load(folder).spec.application.stops_nodes:
-        hint = f"set stop_with_stack under [endpoint] in {folder / CONFIG}, then: haop up"
+        hint = Hint(f"set stop_with_stack under [endpoint] in {folder / CONFIG}, then: haop up", "up")
         raise Refused(f"{found.container} is adopted already", hint=hint)
     return folder, found
 
@@ -224,7 +230,11 @@ def _check_project(folder: Path, adoption: Adoption) -> None:
     check_config(rendered[CONFIG])
     existing = [name for name in (*rendered, "stack") if (folder / name).exists() and name != ".gitignore"]
     if existing and not record.path(folder).exists():
-        hint = "choose another name: --name" if adoption.override else "choose a new folder: haop adopt NAME DIR"
+        hint = (
+            "choose another name: --name"
+            if adoption.override
+            else Hint("choose a new folder: haop adopt NAME DIR", "adopt")
+        )
         raise Refused(f"{folder} already has a {existing[0]}", hint=hint)
     containers = Containers(spec.name, "not made yet")
     containers.check_all()
@@ -256,7 +266,7 @@ def _existing_record(folder: Path, old: OldContainer) -> Record:
         Refused: the folder belongs to another project.
     """
     if not (found := Record.read(folder)):
-        raise Refused(f"{folder} is already a project", hint="choose a new folder: haop adopt NAME DIR")
+        raise Refused(f"{folder} is already a project", hint=Hint("choose a new folder: haop adopt NAME DIR", "adopt"))
     if found.id != old.id and not (found.override and found.container == old.name):
         raise Refused(f"{folder} belongs to the adopted {found.container}, not {old.name}", hint="choose a new folder")
     return found

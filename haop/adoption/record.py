@@ -11,6 +11,7 @@ from typing import Any, Self
 from haop.errors import Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.operations.init import Protection
 from haop.project import STATE
@@ -366,7 +367,10 @@ class Record:
 
     def command(self, folder: Path) -> str:
         """The command that resumes the adoption."""
-        return f"haop adopt {self.override.service if self.override else f'{self.container} {quote(str(folder))}'}"
+        return Hint(
+            f"haop adopt {self.override.service if self.override else f'{self.container} {quote(str(folder))}'}",
+            "adopt",
+        )
 
 
 def path(folder: Path) -> Path:

@@ -11,6 +11,7 @@ from haop.adoption import application, override
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.model.hint import only_up
 from haop.project import CONFIG, STATE, config_file, guard_hold, toml_text
 from haop.system.progress import Progress
 
@@ -25,7 +26,7 @@ def require_in_place(lines: Override, root: Path) -> None:
     """Raise `Refused` if the application's folder has moved: Compose may take it for another project."""
     if Path(lines.project.folder).resolve() != root.parent:
         hint = (
-            "follow it: haop up"
+            only_up("follow it")
             if has_moved(lines, root)
             else "run it there, or give the folder its former name; for a separate cluster, there: haop copy FOLDER"
         )

@@ -23,6 +23,7 @@ from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec, max_connections
 from haop.model.config.spec import ClusterSpec, NodeSpec
+from haop.model.hint import Hint
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
 _DROPPED = OWN_PARAMETERS | {"password_encryption", "dynamic_shared_memory_type", "log_directory", "log_filename"}
@@ -355,7 +356,7 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
     yield Remark(
         code="data-stay",
         message="docker compose down --volumes deletes no data of the database, although it prints Removed",
-        hint="to start with an empty database: haop adopt --afresh",
+        hint=Hint("to start with an empty database: haop adopt --afresh", "adopt"),
     )
     yield Remark(
         code="secrets-folder",
@@ -366,7 +367,7 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
         code="service-settings",
         message=f"image, command and POSTGRES_* of {old.service} in your Compose file no longer decide how "
         "PostgreSQL runs",
-        hint="change haop.toml, then: haop up",
+        hint=Hint("change haop.toml, then: haop up", "up"),
     )
 
 

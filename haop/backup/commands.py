@@ -13,6 +13,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.postgres import replication
@@ -196,7 +197,9 @@ def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
             code="backup-keep-ambiguous",
             severity=Severity.WARNING,
             message=f'backup.keep = "{count}m" can mean {count} minutes or {count} months: no backup is pruned',
-            hint=f'write "{count}min" for minutes or "{count}mo" for months in haop.toml, then: haop up --yes',
+            hint=Hint(
+                f'write "{count}min" for minutes or "{count}mo" for months in haop.toml, then: haop up --yes', "up"
+            ),
         ),
     )
 

@@ -18,6 +18,7 @@ from haop.errors import HaopError
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
@@ -85,7 +86,7 @@ class BackupFeature(Feature):
         replaced = replacement.pending(cluster.project)
         if not (replaced and Task.ARCHIVE in replaced.tasks):
             return findings
-        hint = failure.hint if (failure := replaced.failures.get(Task.ARCHIVE)) else "haop up"
+        hint = failure.hint if (failure := replaced.failures.get(Task.ARCHIVE)) else only_up()
         late = {*self.late_sidecars, *archives(cluster.project.spec.sidecars)}
         return [replace(each, hint=hint) if each.node in late and each.hint else each for each in findings]
 
@@ -256,7 +257,7 @@ def assess(found: "Health", now: datetime, *, has_primary: bool, scheduled: bool
             severity=Severity.ERROR,
             node=Archive.name,
             message=f"the disk of the backups is almost full: {size(found.free_bytes or 0)} left",
-            hint="remove old backups: lower backup.keep in haop.toml, haop up, haop backup prune",
+            hint=Hint("remove old backups: lower backup.keep in haop.toml, haop up, haop backup prune", "up"),
         )
 
 
@@ -267,7 +268,7 @@ def _second_writers(found: "Health", now: datetime) -> Iterator[Finding]:
             severity=Severity.ERROR,
             node=Archive.name,
             message=f"this cluster archives nothing: {found.conflict}",
-            hint="give one of the two an empty folder as backup.repository in haop.toml, then: haop up",
+            hint=Hint("give one of the two an empty folder as backup.repository in haop.toml, then: haop up", "up"),
         )
     for name in found.displaced:
         yield Finding(

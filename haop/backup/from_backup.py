@@ -15,6 +15,7 @@ from haop.backup.restore import require_hosts, restorable, restore_node
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.cluster import Cluster, adopted_volume
 from haop.errors import HaopError, Refused
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
 from haop.model.service import State
@@ -76,7 +77,9 @@ class Origin:
             if request.line is None and not lineage.repository.ended:
                 former.require_present(request.target, found, SYSTEM_CLOCK.now(), offsite=self._store is not None)
             if others := [str(each) for each in found if each.name != lineage.name]:
-                error.hint = f"{error.hint}. Or choose another line with --line: {'. '.join(others)}"
+                error.hint = Hint(
+                    f"{error.hint}. Or choose another line with --line: {'. '.join(others)}", includes=[error.hint]
+                )
             raise
         if lineage.repository.ended and request.line is None:
             recovery.warnings.append(f"this is the line {lineage}; what was written after that is not in it")
@@ -302,7 +305,7 @@ def note_of_new_cluster(recovery: Recovery) -> str:
 
 def _require_empty(cluster: Cluster, nodes: Sequence[str]) -> None:
     if left := [name for name in nodes if cluster.runtime.state(name).state is not State.ABSENT]:
-        hint = "to restore a cluster that has data: haop restore"
+        hint = Hint("to restore a cluster that has data: haop restore", "restore")
         raise Refused(f"{' and '.join(left)} already {'have' if len(left) > 1 else 'has'} data", hint=hint)
 
 
@@ -332,5 +335,8 @@ def _with_offsite_hint(cluster: Cluster, *, offered: bool) -> Iterator[None]:
         yield
     except Refused as error:
         if offered and Offsite.name in cluster.project.spec.sidecars:
-            error.hint = f"{error.hint}. To restore from the offsite store, name an empty folder as backup.repository"
+            error.hint = Hint(
+                f"{error.hint}. To restore from the offsite store, name an empty folder as backup.repository",
+                includes=[error.hint],
+            )
         raise

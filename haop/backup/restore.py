@@ -16,6 +16,7 @@ from haop.engines.base import Restorable
 from haop.engines.nodes import observe_after_stall
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config import limits
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.operations import declared, outage, status, up
 from haop.postgres import replication
@@ -59,9 +60,11 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
     require_hosts(cluster, despite_lost=True)
     cluster.runtime.check_image()
     if not (primary := cluster.engine.observe().primary):
-        hint = (
+        hint = Hint(
             "haop up, or haop failover; if all data are lost: haop down --volumes, then haop up --from-backup, which "
-            "takes the same targets"
+            "takes the same targets",
+            "failover",
+            "up",
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
     recovery = Recovery.of_running(cluster, target, progress, accept_loss=accept_loss)
@@ -78,7 +81,7 @@ def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:
     for name in unknown:
         if not (despite_lost and restorable(cluster).has_lost(name)):
             wait = "if its machine has just failed, repeat the command in half a minute; " if despite_lost else ""
-            hint = f"{wait}if it is gone for good, remove its node from haop.toml, then: haop up --prune"
+            hint = Hint(f"{wait}if it is gone for good, remove its node from haop.toml, then: haop up --prune", "up")
             raise Refused(f"the state of {name} is unknown: {states[name].remark}", hint=hint)
     return unknown
 
@@ -193,7 +196,9 @@ class _Outage(outage.Outage):
 def restorable(cluster: Cluster) -> Restorable:
     """The cluster's engine, if it can start from restored data."""
     if not isinstance(cluster.engine, Restorable):
-        raise Refused("this engine cannot begin with restored data", hint="restore a table: haop restore --table")
+        raise Refused(
+            "this engine cannot begin with restored data", hint=Hint("restore a table: haop restore --table", "restore")
+        )
     return cluster.engine
 
 

@@ -25,6 +25,7 @@ from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.model.config.drills import Objectives
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
 from haop.operations import outage, status
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
@@ -116,7 +117,7 @@ class DrillRun:
     def require_steady_state(self) -> None:
         """Refuse a cluster without healthy replication: its figures would mean something else."""
         if reason := self.drill.unsupported_reason(self.cluster):
-            raise Refused(reason, hint="the drills that this cluster can run: haop drill list")
+            raise Refused(reason, hint=Hint("the drills that this cluster can run: haop drill list", "drill"))
         assessment = status.observe(self.cluster)
         # The clients of a drill connect like the application.
         locked_out = (f for f in assessment.findings if f.code in access.OUTAGE_CODES)
@@ -280,7 +281,7 @@ class DrillRun:
             try:
                 self.drill.react(self.stage)
             except Refused as error:  # the drill has changed the cluster by now
-                raise HaopError(error.message, hint="haop drill heal") from error
+                raise HaopError(error.message, hint=Hint("haop drill heal", "drill")) from error
 
     def settle(self) -> None:
         """Wait until writes and pages succeed again, then keep the load running for the cool-down."""

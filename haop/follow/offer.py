@@ -17,6 +17,7 @@ from haop.follow.config import TABLE, link_of
 from haop.follow.feature import require_guard_service
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
+from haop.model.hint import Hint, only_up
 from haop.operations import up
 from haop.operations.init import check_config
 from haop.postgres import replication
@@ -91,12 +92,12 @@ def describe(cluster: Cluster) -> Offer:
         raise Refused(f"it is the follower of {own.peer}", hint=f"haop status; name {own.peer} in the URL")
     require_guard_service(cluster)
     if not (primary := cluster.engine.observe().primary):
-        raise NoPrimary("it has no primary", hint="start it: haop up")
+        raise NoPrimary("it has no primary", hint=only_up("start it"))
     with cluster.connected(primary.name) as session:
         session.answer_seconds = 60
         size, limit = replication.total_database_bytes(session), session.execute(_LIMIT).fetchall()[0][0]
     if limit == "-1":
-        hint = "set max_slot_wal_keep_size in its haop.toml; then: haop up"
+        hint = Hint("set max_slot_wal_keep_size in its haop.toml; then: haop up", "up")
         raise Refused("it would keep WAL without a limit while this machine is off", hint=hint)
     containers, link = cluster.runtime.containers(primary.name), link_of(project.spec)
     container = containers.inspect(primary.name) or {}

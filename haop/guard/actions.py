@@ -219,7 +219,7 @@ class Actions:
         if not self._problems.report(subject, describe_error(error), ttl=_FAILURE_SHOWN_SECONDS):
             return
         advice = f" ({error.hint})" if isinstance(error, HaopError) and error.hint else ""
-        _LOG.warning("%s: %s%s", subject, describe_error(error), hint, exc_info=None if is_expected(error) else error)
+        _LOG.warning("%s: %s%s", subject, describe_error(error), advice, exc_info=None if is_expected(error) else error)
         if what != FailOver.what:  # a failover is recorded with its times
             self._record(f"guard {what}", "failed", node, describe_error(error), time.monotonic())
 

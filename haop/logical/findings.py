@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from haop.agent.slots import Server, next_record, standbys_to_wait_for
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.model.hint import only_up
+from haop.model.hint import Hint, only_up
 
 _ANEW = "copy the consumer's data anew, with a new slot"
 
