@@ -1,14 +1,16 @@
 """Gives a copy of an adopted application's folder, on another machine, the service that leads to a cluster there."""
 
 import os
-import re
 import tempfile
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from pathlib import Path, PurePosixPath
+from pathlib import Path
+from typing import Any
 
-from haop.adoption import application, override, renamed
+from haop.adoption import application, override, override_text, renamed
 from haop.adoption.record import Override, Record
 from haop.errors import HaopError, Refused
+from haop.project import STATE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,8 +32,7 @@ class Copy:
 
     def write(self, root: Path, cluster: str) -> None:
         """Write the record, and the lines for that cluster. Safe to repeat."""
-        lines = self.lines
-        lines = replace(lines, text=re.sub(r"(?<=haop-cluster: \{ name: )[^,]+", cluster, lines.text))
+        lines = replace(self.lines, text=override_text.with_cluster(self.lines.text, cluster))
         if override.is_written(lines):
             override.put(lines, lines.text)
         else:
@@ -47,40 +48,68 @@ def plan(original: Record, folder: Path, project_folder: str) -> Copy:
     """
     assert original.override
     there = original.override
-    old = there.project.folder
+    lines = _with_paths_in(folder, there, project_folder)
+    _require_files(lines, there)
+    config = _configuration(lines, there)
+    lines = replace(lines, project=replace(lines.project, name=config["name"]))
+    volume = _volume_at(config, lines.service, original.taken.mount) or original.taken.volume
+    record = replace(original, override=lines, taken=replace(original.taken, volume=volume), is_marked=False)
+    return Copy(original=there, record=record, other_volumes=_other_volumes(config, lines.service))
 
+
+def _with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:
     def here(path: str) -> str:
-        return renamed.moved(path, old, str(folder))
+        return renamed.moved(path, there.project.folder, str(folder))
 
     project = replace(
         there.project,
         folder=str(folder),
-        files=[*map(here, there.project.files)],
-        env_files=[*map(here, there.project.env_files)],
+        files=[here(file) for file in there.project.files],
+        env_files=[here(file) for file in there.project.env_files],
     )
-    saved = there.copy and str(folder / project_folder / PurePosixPath(*PurePosixPath(there.copy).parts[-2:]))
-    lines = replace(there, project=project, file=here(there.file), copy=saved)
-    needed = [file for file in (*project.files, *project.env_files) if there.copy or file != lines.file]
-    if missing := [file for file in needed if not os.path.isfile(file)]:  # noqa: PTH113 - it never raises
-        hint = f"copy the application's folder {old} to this machine, and repeat the command in it"
-        raise Refused(f"the source belongs to an application, and there is no {missing[0]}", hint=hint)
-    if renamed.has_default_name(there.project):
-        lines = replace(lines, project=replace(project, name=""))
+    saved = None
+    if there.copy:
+        saved = str(folder / project_folder / STATE / Path(there.copy).name)
+    return replace(there, project=project, file=here(there.file), copy=saved)
+
+
+def _require_files(lines: Override, there: Override) -> None:
+    for file in (*lines.project.files, *lines.project.env_files):
+        is_created_by_haop = file == lines.file and not lines.copy
+        if not is_created_by_haop and not os.path.isfile(file):  # noqa: PTH113 - it never raises
+            hint = f"copy the application's folder {there.project.folder} to this machine, and repeat the command in it"
+            raise Refused(f"the source belongs to an application, and there is no {file}", hint=hint)
+
+
+def _configuration(lines: Override, there: Override) -> Mapping[str, Any]:
+    """What Compose makes of the user's own files in the copy."""
+    folder = lines.project.folder
+    if renamed.has_default_name(there.project):  # then Compose names the copy after its folder, too
+        lines = replace(lines, project=replace(lines.project, name=""))
     try:
         with tempfile.TemporaryDirectory() as private:
             config = override.configuration_without_lines(lines, Path(private))
     except HaopError as error:
         hint = "copy the application's .env, too; or set the variables that `docker compose config` needs in this shell"
         raise Refused(f"Compose cannot read the files in {folder}: {error.message}", hint=hint) from error
-    if there.service not in config["services"]:
-        raise Refused(f"the Compose files in {folder} have no service {there.service}", hint=f"copy those of {old}")
-    mounts = {name: application.mounts(config, name) for name in config["services"]}
-    own = (each.get("source") for each in mounts.pop(there.service) if each["target"] == original.taken.mount)
-    others = (each for found in mounts.values() for each in found if each.get("source") and not each.get("read_only"))
-    record = replace(
-        original,
-        override=replace(lines, project=replace(project, name=config["name"])),
-        taken=replace(original.taken, volume=next(own, None) or original.taken.volume),
-        is_marked=False,
-    )
-    return Copy(original=there, record=record, other_volumes=tuple(dict.fromkeys(each["source"] for each in others)))
+    if lines.service not in config["services"]:
+        hint = f"copy those of {there.project.folder}"
+        raise Refused(f"the Compose files in {folder} have no service {lines.service}", hint=hint)
+    return config
+
+
+def _volume_at(config: Mapping[str, Any], service: str, target: str) -> str | None:
+    for mount in application.mounts(config, service):
+        if mount["target"] == target:
+            return mount.get("source")
+    return None
+
+
+def _other_volumes(config: Mapping[str, Any], database_service: str) -> tuple[str, ...]:
+    """The volumes and folders that the other services may write to."""
+    sources = []
+    for service in config["services"]:
+        if service != database_service:
+            mounts = application.mounts(config, service)
+            sources += [mount["source"] for mount in mounts if mount.get("source") and not mount.get("read_only")]
+    return tuple(dict.fromkeys(sources))

@@ -41,9 +41,11 @@ def require_lines(project: Project) -> None:
     Raises:
         Refused: haop could not let the service lead to another cluster.
     """
-    if (service := project.spec.application.service) and not (
-        (lines := lines_of(project)) and override.is_written(lines)
-    ):
+    service = project.spec.application.service
+    if not service:
+        return
+    lines = lines_of(project)
+    if not (lines and override.is_written(lines)):
         command = "haop join" if project.spec.hosts else f"haop adopt {service}"
         hint = f"in the folder of the Compose file: {command}"
         raise Refused(f"haop does not find its lines for the service {service}", hint=hint)

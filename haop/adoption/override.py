@@ -4,7 +4,6 @@ They go into a new override file. If Compose would not read a new one, they are 
 files as a YAML document of their own, which Compose merges like another file. The user's lines are unchanged.
 """
 
-import json
 import os
 import re
 from collections.abc import Mapping
@@ -12,23 +11,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application
+from haop.adoption import application, override_text
 from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override
 from haop.errors import HaopError
-from haop.project import CONFIG, STATE, rendering
+from haop.model import extends
+from haop.project import STATE, rendering
 from haop.system import state_file
 
-_BEGIN, _END = "# >>> haop adopt", "# <<< haop adopt"
-_LINES = re.compile(rf"(?ms)^{_BEGIN}\r?$.*?^{_END}\r?$\n?".encode())
-_FOLDER = re.compile(rf"cluster of (.*)/{CONFIG}")
-_EXTENDS = re.compile(r"(?<=extends: \{ file: ).*(?=, service: endpoint)")
-_PROJECT = re.compile(r'(?<=&adopted )"[^"]*"')
-_VOLUMES = re.compile(r'(?<=volumes: )\["haop-empty:.*"\]')
-_NETWORKS = re.compile(r"(?<=networks: \[).*haop-cluster")
-_NETWORK_LINES = re.compile(r"(?m)^( *)(?:# )?((?:networks:(?: \[.*haop-cluster\])?|haop-cluster: .*)\r?)$")
-_FILES_VOLUME = re.compile(rf"(?m)^  {rendering.FILES_VOLUME}: .*\n")
-_EMPTY_VOLUME = re.compile(r"(?m)^  haop-empty: \{\}(\r?\n)")
-_UNDO = re.compile(r"(?<=container back: )(haop move --back; )?")
+_LINES = re.compile(rf"(?ms)^{override_text.BEGIN}\r?$.*?^{override_text.END}\r?$\n?".encode())
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _SETS_COMPOSE_FILE = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
@@ -52,15 +42,16 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
     variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
     if old.user == "postgres" and "PGUSER" not in old.environment:  # the role that psql had without -U
         variables["PGUSER"] = "postgres"
+    relative = os.path.relpath(folder, Path(project.folder).resolve())
     text = rendering.override(
         {
-            "begin": _BEGIN,
-            "end": _END,
+            "heading": override_text.heading(relative, old.service),
+            "end": override_text.END,
             "is_new": bool(new),
             "service": old.service,
             "cluster": cluster,
             "project": project.name,
-            "folder": os.path.relpath(folder, Path(project.folder).resolve()),
+            "folder": relative,
             "mount": taken.mount,
             "variables": variables,
             "on_default": config.get("networks") == {"default": None},  # implicit; naming a network drops it
@@ -126,35 +117,32 @@ def append(override: Override) -> None:
 
 def named_folder(override: Override) -> Path | None:
     """The folder of haop's project that the lines in the file name; None without them."""
-    named = is_written(override) and _FOLDER.search(Path(override.file).read_text(errors="replace"))
-    return Path(override.project.folder, named[1]) if named else None
+    named = is_written(override) and extends.folder_in(_written(override))
+    return Path(override.project.folder, named) if named else None
 
 
 def rewrite(override: Override, root: Path) -> Override:
     """Let the lines in the file name this folder of haop's project, and the Compose project's present name."""
 
     def renamed(text: str) -> str:
-        return _PROJECT.sub(lambda _: json.dumps(override.project.name), _naming(text, override, root))
+        return override_text.with_project(_naming(text, override, root), override.project.name)
 
     put(override, renamed(_written(override)))
     return replace(override, text=renamed(override.text))
 
 
 def converted(override: Override, root: Path, files_volume: str | None) -> str:
-    """The lines that the file has, for the cluster in that folder.
-
-    Over hosts the service needs a volume with its files; the lines about the network of one machine become comments.
-    """
-    text = _FILES_VOLUME.sub("", _naming(_written(override), override, root))
-    text = _NETWORK_LINES.sub(r"\1# \2" if files_volume else r"\1\2", text)
-    text = _UNDO.sub("haop move --back; " if files_volume else "", text)
-    volume = f"  {rendering.FILES_VOLUME}: {{ name: {files_volume}, external: true }}"
-    return _EMPTY_VOLUME.sub(rf"\g<0>{volume}\1", text) if files_volume else text
+    """The lines that the file has, for the cluster in that folder. Only a cluster over hosts has a `files_volume`."""
+    if files_volume:
+        text = override_text.for_hosts(_written(override), files_volume)
+    else:
+        text = override_text.for_one_machine(_written(override))
+    return _naming(text, override, root)
 
 
 def is_for_hosts(override: Override) -> bool:
     """Whether the lines in the file are those for a cluster over several hosts."""
-    return bool(_FILES_VOLUME.search(_written(override)))
+    return override_text.is_for_hosts(_written(override))
 
 
 def put(override: Override, text: str) -> None:
@@ -178,17 +166,16 @@ def _written(override: Override) -> str:
 
 def _naming(text: str, override: Override, root: Path) -> str:
     folder = os.path.relpath(root, Path(override.project.folder).resolve())
-    text = _EXTENDS.sub(lambda _: json.dumps(f"{folder}/stack/endpoint/service.yaml"), text)
-    return _FOLDER.sub(lambda _: f"cluster of {folder}/{CONFIG}", text)
+    return override_text.with_folder(text, folder, override.service)
 
 
 def for_present_service(override: Override, volume: str) -> Override:
     """The lines, for a service that may have got another mount point or other networks since they were lost."""
     config = application.service(override.project, override.service)
-    mounts = [f"haop-empty:{mount['target']}" for mount in mounts_of(config, volume)]
-    text = _VOLUMES.sub(lambda _: json.dumps(mounts), override.text) if mounts else override.text
-    networks = "default, " if config.get("networks") == {"default": None} else ""
-    return replace(override, text=_NETWORKS.sub(f"{networks}haop-cluster", text))
+    text = override_text.with_networks(override.text, on_default=config.get("networks") == {"default": None})
+    if mounts := mounts_of(config, volume):
+        text = override_text.with_mounts(text, [mount["target"] for mount in mounts])
+    return replace(override, text=text)
 
 
 def service_without_lines(override: Override, private: Path) -> Mapping[str, Any]:
@@ -209,7 +196,7 @@ def configuration_without_lines(override: Override, private: Path, *services: st
 def network(override: Override) -> str:
     """A network of the application on which it reaches the service."""
     found = application.configuration(override.project, override.service)
-    own = (name for name in found["services"][override.service]["networks"] if name != "haop-cluster")
+    own = (name for name in found["services"][override.service]["networks"] if name != override_text.NETWORK)
     return str(found["networks"][next(own)]["name"])
 
 

@@ -22,6 +22,7 @@ from haop.follow.feature import require_guard_service
 from haop.follow.files import Place
 from haop.follow.offer import Admission, Image, Offer, stamp
 from haop.follow.remote import Remote
+from haop.model import extends
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.server import Role
 from haop.model.service import Endpoint
@@ -144,8 +145,7 @@ def _folder(start: Path, spec: ClusterSpec, original: Record | None) -> Path:
     """That of haop's project: an adopted application has it as a sub-folder."""
     if (start / CONFIG).exists():
         return start
-    if original and original.override:
-        named = original.override.text.partition("cluster of ")[2].partition(f"/{CONFIG}")[0]
+    if original and original.override and (named := extends.folder_in(original.override.text)):
         return start / PurePosixPath(named).name
     return start / spec.name if start.is_dir() and any(start.iterdir()) and not (start / STATE).is_dir() else start
 

@@ -19,6 +19,7 @@ from typing import Any, Self
 
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
+from haop.model import extends
 from haop.model.authentication import ADMIN, ADMIN_KEY, derived_password
 from haop.model.config import reading
 from haop.model.config.deployment import COMPOSE
@@ -36,7 +37,6 @@ SALVAGE = "salvage"  # among the records: WAL that a rewind or a rebuild discard
 CURRENT, NEXT = ".current", ".new"  # see `haop.project.applied`
 _APPLIED_CONFIGURATION = f"{records.APPLIED}/project/{CURRENT}"
 _DEFAULT_PLACEMENT = Placement()
-_NAMED_PROJECT = re.compile(r"# The database runs in the cluster of (.*)/haop\.toml")  # endpoint/override.yaml.j2
 GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
@@ -380,8 +380,8 @@ def adopted_projects(application: Path) -> list[Path]:
 def _named_by_compose_files(application: Path) -> Path | None:
     for file in sorted(application.glob("*.y*ml")):
         with suppress(OSError):
-            named = file.is_file() and _NAMED_PROJECT.search(file.read_text(errors="replace"))
-            if named and _is_project(root := (application / named[1]).resolve()):
+            named = file.is_file() and extends.folder_in(file.read_text(errors="replace"))
+            if named and _is_project(root := (application / named).resolve()):
                 return root
     return None
 
