@@ -2,12 +2,11 @@
 
 import os
 import re
-import select
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
+from typing import IO
 
 from haop.cli.output.console import ERR
 from haop.cli.psql_arguments import PsqlArguments
@@ -24,36 +23,37 @@ _OVERLAP = 200  # a message may be split across two reads
 
 def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
     """Returns psql's exit code."""
-    if not cluster.runtime.psql():
-        _bring_file_into_container(given)
-    start = partial(psql.psql, cluster, login.node, [*login.arguments, *given.for_psql()])
-    if cluster.project.spec.compatibility.psql_superuser:
-        psql.require_safe_public(cluster, login.node)
-        return start(superuser=True)
-    if login.is_superuser:
-        return _psql_as_superuser(start)
-    return _psql_as_role(
-        start,
-        f"haop psql connects as {login.role}; " + rights_hint(cluster, login.role, login.database),
-    )
+    with _input_for_container(cluster, given) as stdin:
+        start = partial(psql.psql, cluster, login.node, [*login.arguments, *given.for_psql()], stdin=stdin)
+        if cluster.project.spec.compatibility.psql_superuser:
+            psql.require_safe_public(cluster, login.node)
+            return start(superuser=True)
+        if login.is_superuser:
+            return _psql_as_superuser(start)
+        hint = f"haop psql connects as {login.role}; " + rights_hint(cluster, login.role, login.database)
+        return _psql_as_role(start, hint, is_interactive=not stdin and os.isatty(0) and os.isatty(1))
 
 
-def _bring_file_into_container(given: PsqlArguments) -> None:
-    """A container does not see this machine's files, so the file of -f becomes standard input."""
+def _input_for_container(cluster: Cluster, given: PsqlArguments) -> AbstractContextManager[IO[bytes] | None]:
+    """A container does not see this machine's files: open the file of -f, and let `given` name standard input."""
+    if cluster.runtime.psql():
+        return nullcontext()
     files = [(name, path) for name, path in given.options if name in {"-f", "--file"} and path]
     if len(files) > 1 or given.has("-o", "--output", "-L", "--log-file"):
         raise Refused(
             "this machine has no psql, and the one in the node's container cannot use these files",
             hint="redirect instead: cat a.sql b.sql | haop psql > result.txt",
         )
-    for name, path in files:
-        if path != "-":
-            try:
-                with Path(path).open("rb") as file:
-                    os.dup2(file.fileno(), 0)
-            except OSError as error:
-                raise Refused(f"cannot read {path}: {error.strerror}") from error
-            given.options[given.options.index((name, path))] = (name, "-")
+    if not files:
+        return nullcontext()
+    name, path = files[0]
+    if path == "-":
+        return nullcontext()
+    given.options[given.options.index((name, path))] = (name, "-")
+    try:
+        return Path(path).open("rb")
+    except OSError as error:
+        raise Refused(f"cannot read {path}: {error.strerror}") from error
 
 
 def _psql_as_superuser(run: Callable[..., int]) -> int:
@@ -65,60 +65,28 @@ def _psql_as_superuser(run: Callable[..., int]) -> int:
     return code
 
 
-def _psql_as_role(run: Callable[..., int], hint: str) -> int:
+def _psql_as_role(run: Callable[..., int], hint: str, *, is_interactive: bool) -> int:
     """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors exits with 0."""
-    if os.isatty(0) and os.isatty(1):  # through a pipe, an error could appear after the next prompt
+    if is_interactive:  # through a pipe, an error could appear after the next prompt
         code = run(superuser=False)
         may_lack_rights = bool(code)
     else:
-        with _watch_stderr(_DENIED) as denied:
-            code = run(superuser=False)
-        may_lack_rights = denied.is_set()
+        denial = _DenialSearch()
+        code = run(superuser=False, on_stderr=denial.feed)
+        may_lack_rights = denial.is_found
     if may_lack_rights:
         ERR.print(f"hint:  {hint}", markup=False, soft_wrap=True)
     return code
 
 
-@contextmanager
-def _watch_stderr(pattern: re.Pattern[bytes]) -> Iterator[threading.Event]:
-    """Yields an event that is set, after the block, if the pattern was written to standard error.
+class _DenialSearch:
+    """Searches psql's errors piece by piece, because a script may write more than fits into memory."""
 
-    Standard output is redirected too if it goes to the same file or pipe, so that both keep their order.
-    """
-    matched, finished = threading.Event(), threading.Event()
-    descriptors = (1, 2) if os.path.sameopenfile(1, 2) and not os.isatty(1) else (2,)
-    original, (source, sink) = os.dup(2), os.pipe()
-    copying = threading.Thread(target=_copy, args=(source, original, pattern, matched, finished), daemon=True)
-    copying.start()
-    for descriptor in descriptors:
-        os.dup2(sink, descriptor)
-    os.close(sink)
-    try:
-        yield matched
-    finally:
-        for descriptor in descriptors:
-            os.dup2(original, descriptor)
-        finished.set()
-        copying.join()
-        os.close(original)
+    def __init__(self) -> None:
+        self.is_found = False
+        self._recent = b""
 
-
-def _copy(
-    source: int, target: int, pattern: re.Pattern[bytes], matched: threading.Event, finished: threading.Event
-) -> None:
-    """Copy the pipe to `target`. If its reader exits, close the pipe, so the writer gets SIGPIPE as without haop."""
-    recent = b""
-    with suppress(OSError), os.fdopen(source, "rb", buffering=0) as pipe:
-        while True:
-            was_finished = finished.is_set()
-            if not select.select([pipe], [], [], 0.1)[0]:
-                if was_finished:  # a process in the background keeps the pipe open
-                    return
-                continue
-            if not (data := pipe.read(2**16)):
-                return
-            recent = recent[-_OVERLAP:] + data
-            if pattern.search(recent):
-                matched.set()
-            while data:
-                data = data[os.write(target, data) :]
+    def feed(self, data: bytes) -> None:
+        self._recent = self._recent[-_OVERLAP:] + data
+        if _DENIED.search(self._recent):
+            self.is_found = True

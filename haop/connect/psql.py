@@ -3,10 +3,11 @@
 import os
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from enum import StrEnum
+from typing import IO
 
 from haop.check import queries
 from haop.cluster import Cluster
@@ -70,10 +71,19 @@ def require_safe_public(cluster: Cluster, node: str) -> None:
             )
 
 
-def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bool) -> int:
+def psql(
+    cluster: Cluster,
+    node: str,
+    arguments: Sequence[str],
+    *,
+    superuser: bool,
+    stdin: IO[bytes] | None = None,
+    on_stderr: Callable[[bytes], None] | None = None,
+) -> int:
     """Run psql on a node, on haop's terminal. Returns psql's exit code.
 
     Uses the psql of this machine if there is one, else the one in the node's container.
+    `stdin` and `on_stderr` are those of `hand_over`.
 
     Raises:
         Refused: there is no psql.
@@ -83,8 +93,8 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
     if program := runtime.psql():
         with _passfile(cluster, superuser=superuser) as path:
             environment = {**os.environ, **_libpq_environment(cluster, node, superuser=superuser), "PGPASSFILE": path}
-            return hand_over((str(program), *arguments), environment=environment)
-    terminal = sys.stdin.isatty() and sys.stdout.isatty()
+            return hand_over((str(program), *arguments), environment=environment, stdin=stdin, on_stderr=on_stderr)
+    terminal = (stdin or sys.stdin).isatty() and sys.stdout.isatty()
     if argv := runtime.psql_in_container(node, arguments, superuser=superuser, terminal=terminal):
         passwords = cluster.accounts.known_passwords.items()
         lines = (
@@ -92,7 +102,8 @@ def psql(cluster: Cluster, node: str, arguments: Sequence[str], *, superuser: bo
             for role, password in passwords
             if role in cluster.project.spec.roles or role in cluster.accounts.held_passwords
         )
-        return hand_over(argv, environment={**os.environ, PASSFILE_LINES: "\n".join(lines)})
+        environment = {**os.environ, PASSFILE_LINES: "\n".join(lines)}
+        return hand_over(argv, environment=environment, stdin=stdin, on_stderr=on_stderr)
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
 
 

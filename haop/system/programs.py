@@ -2,6 +2,7 @@
 
 import logging
 import os
+import select
 import shlex
 import signal
 import subprocess
@@ -14,7 +15,7 @@ from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 from uuid import uuid4
 
 from haop.errors import CommandFailed
@@ -23,6 +24,7 @@ from haop.system.privileges import RunAs
 
 _LOG = logging.getLogger(__name__)
 _CLEANUP_SECONDS = 5.0  # for a program that haop interrupts
+_POLL_SECONDS = 0.1
 _STARTERS: list[ThreadPoolExecutor] = []  # see `keep_priority`
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -206,16 +208,35 @@ def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str)
             child.stdin.close()
 
 
-def hand_over(argv: Sequence[str], *, environment: Mapping[str, str]) -> int:
+def hand_over(
+    argv: Sequence[str],
+    *,
+    environment: Mapping[str, str],
+    stdin: IO[bytes] | None = None,
+    on_stderr: Callable[[bytes], None] | None = None,
+) -> int:
     """Give the terminal to a program and return its exit code. Ctrl-C reaches only the program.
+
+    Args:
+        argv: the program.
+        environment: replaces that of haop.
+        stdin: replaces haop's standard input.
+        on_stderr: receives a copy of all that the program writes to the file or pipe of standard error.
 
     Raises:
         CommandFailed: it could not be started.
     """
+    pipes = {}
+    if on_stderr:
+        pipes = {"stderr": subprocess.PIPE}
+        if os.path.sameopenfile(1, 2) and not os.isatty(1):  # one pipe keeps the order of both
+            pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     before = signal.signal(signal.SIGINT, _ignore)  # a handler, unlike SIG_IGN, is not inherited
     try:
-        with _start(argv, env=dict(environment)) as child:
+        with _start(argv, env=dict(environment), stdin=stdin, **pipes) as child:
             try:
+                if on_stderr:
+                    _relay_stderr(child, on_stderr)
                 return child.wait()
             except BaseException:  # haop itself is exiting
                 child.terminate()
@@ -225,6 +246,24 @@ def hand_over(argv: Sequence[str], *, environment: Mapping[str, str]) -> int:
         raise CommandFailed(f"cannot run {argv[0]}: {error.strerror}") from error
     finally:
         signal.signal(signal.SIGINT, before)
+
+
+def _relay_stderr(child: "subprocess.Popen[str]", on_stderr: Callable[[bytes], None]) -> None:
+    """Copy a program's pipe to standard error. If that fails, close it: the program gets SIGPIPE as without haop."""
+    pipe = child.stderr or child.stdout
+    assert pipe
+    with suppress(OSError), pipe:
+        while True:
+            has_exited = child.poll() is not None
+            if select.select([pipe], [], [], _POLL_SECONDS)[0]:
+                data = os.read(pipe.fileno(), 2**16)
+                if not data:
+                    return
+                on_stderr(data)
+                while data:
+                    data = data[os.write(2, data) :]
+            elif has_exited:  # a process in the background keeps the pipe open
+                return
 
 
 def _ignore(_number: int, _frame: object) -> None:
