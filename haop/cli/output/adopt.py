@@ -1,14 +1,15 @@
 """The plans and results of `haop adopt`. Pure."""
 
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from haop.adoption.record import Adoption, Record
+from haop.adoption.record import Adoption, Override, Record
 from haop.adoption.request import container_name
 from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.cli.output import Result
-from haop.model.config.spec import node_image
+from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.text import elapsed_seconds
 from haop.project import Project
 
@@ -36,11 +37,13 @@ def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
         "done": done,
         "volume": asdict(plan.taken),
         "undo": plan.undo,
-        "override": {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
-        if plan.override
-        else None,
-        "dump": {"from": plan.dump.version, "outage_seconds": plan.dump.outage_seconds} if plan.dump else None,
+        "override": None,
+        "dump": None,
     }
+    if plan.override:
+        document["override"] = {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
+    if plan.dump:
+        document["dump"] = {"from": plan.dump.version, "outage_seconds": plan.dump.outage_seconds}
     if isinstance(plan, Adoption):
         spec = plan.spec
         document |= {
@@ -59,27 +62,10 @@ def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
 
 
 def undo_plan(project: Project, record: Record, lost: str | None) -> Result:
-    root, spec = project.root, project.spec
-    start = f"start {record.container}"
-    if record.override:
-        start = f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"
-    roles = "" if record.dump else "drop haop's roles, "
-    deleted = [
-        *(node.name for node in spec.nodes if not node.volume),
-        *(name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data),
-    ]
-    steps = (
-        "make db1 the primary, stop the cluster",
-        *([] if record.dump else [f"move the data back within {record.taken.volume}"]),
-        start,
-        f"once it answers, {roles}delete the cluster's other volumes: {', '.join(deleted)}"
-        + ("; no more backups are taken" if "backup" in spec.sidecars else ""),
-        f"rename the folder {root.name}",
-    )
-    lines = ["steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1)), ""]
+    lines = [*_numbered(_undo_steps(project, record)), ""]
     if lost:
-        lines.append(f"{record.container} will not have {lost}")
-        lines.append(f"the cluster's data stay in the volume {spec.application.volumes.get('db1', 'of db1')}\n")
+        volume = project.spec.application.volumes.get("db1", "of db1")
+        lines += [f"{record.container} will not have {lost}", f"the cluster's data stay in the volume {volume}\n"]
     return Result(lines)
 
 
@@ -89,53 +75,122 @@ def undone(root: Path, record: Record, lost: str | None, *, done: bool) -> Resul
 
 
 def _plan_lines(plan: Adoption) -> list[str]:
-    """The plan as text."""
-    old, spec, taken, override = plan.container, plan.spec, plan.taken, plan.override
-    storage = f"{'folder' if taken.volume.startswith('/') else 'volume'} {taken.volume}"
-    move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
-    outage, data = "some seconds", f"reuse {storage} for db1 ({move} {taken.after}; nothing is copied)"
+    """The plan as paragraphs, each followed by an empty line."""
+    standbys = ", ".join(node.name for node in plan.spec.nodes[1:])
+    steps = [_prepare_step(plan), _stop_step(plan), _data_step(plan), _start_step(plan), f"clone {standbys}, verify"]
+    lines = [*_summary(plan), "", *_numbered(steps), ""]
+    if plan.override:
+        lines += [*_added_lines(plan.override), ""]
+    settings = shown_settings(plan.spec)
+    if kept := [f"{key} = {value}" for key, value in settings.items() if PLAIN_DEFAULTS.get(key) != value]:
+        lines += [f"settings kept: {', '.join(kept)}", ""]
+    if plan.remarks:
+        lines += [*_notes(plan), ""]
+    return [*lines, _way_back(plan), ""]
+
+
+def _summary(plan: Adoption) -> Iterator[str]:
+    old, spec = plan.container, plan.spec
+    nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
+    alerts = "on" if plan.protection.alerts else "none"
+    yield f"{old.name}: PostgreSQL {old.version}, image {old.image}, {_storage(plan)}"
+    yield f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}"
+    yield f"backups: {plan.protection.backup or 'none'}; alerts: {alerts}"
+    if plan.dump:
+        yield f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"
+
+
+def _storage(plan: Adoption) -> str:
+    kind = "folder" if plan.taken.volume.startswith("/") else "volume"
+    return f"{kind} {plan.taken.volume}"
+
+
+def _prepare_step(plan: Adoption) -> str:
+    step = "create images and containers, rehearse with a throwaway node, create haop's roles"
+    if plan.accounts:
+        step += f"; set the passwords of .env for: {', '.join(account.name for account in plan.accounts)}"
+    return step
+
+
+def _stop_step(plan: Adoption) -> str:
+    outage = "some seconds"
     if plan.dump:
         outage = f"about {elapsed_seconds(plan.dump.outage_seconds)}, as rehearsed"
-        volume = spec.application.volumes["db1"]
-        data = f"restore a dump into the new volume {volume}, compare the rows; {storage} is only read"
-    accounts = ", ".join(account.name for account in plan.accounts)
-    nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
-    lines = [
-        f"{old.name}: PostgreSQL {old.version}, image {old.image}, {storage}",
-        f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}",
-        f"backups: {plan.protection.backup or 'none'}; alerts: {'on' if plan.protection.alerts else 'none'}",
-        *([f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"] if plan.dump else []),
-        "",
-        "steps:",
-        "  1. create images and containers, rehearse with a throwaway node, create haop's roles"
-        + (f"; set the passwords of .env for: {accounts}" if accounts else ""),
-        f"  2. stop {old.name}: the database is unavailable for {outage}"
-        + ("" if override else f"; {_restart_policy(old.restart)}the container is kept"),
-        f"  3. {data}",
-        "  4. start db1"
-        + (f"; the service {override.service} becomes an endpoint that leads to it" if override else "")
-        + f"; connect as {spec.owner}, and undo the adoption if that fails" * bool(override or not plan.dump),
-        f"  5. clone {', '.join(node.name for node in spec.nodes[1:])}, verify",
-    ]
-    if override:
-        file = Path(override.file).name
-        how = f"new file {file}" if not override.copy else f"appended to {file} (a copy stays in {override.copy})"
-        lines += ["", f"{how}:", *(f"  + {line}" for line in override.text.splitlines())]
-    if own := [f"{key} = {value}" for key, value in shown_settings(spec).items() if PLAIN_DEFAULTS.get(key) != value]:
-        carried = ", ".join(own)
-        lines += ["", f"settings kept: {carried}"]
-    if plan.remarks:
-        lines += ["", "notes:"]
-        lines += [f"  - {r.code}: {r.message}" + (f"\n      {r.hint}" if r.hint else "") for r in plan.remarks]
-    return [*lines, "", _way_back(plan), ""]
+    step = f"stop {plan.container.name}: the database is unavailable for {outage}"
+    if plan.override:
+        return step
+    if plan.container.restart != "no":
+        step += f"; set its restart policy to no (now {plan.container.restart})"
+    return f"{step}; the container is kept"
+
+
+def _data_step(plan: Adoption) -> str:
+    if plan.dump:
+        volume = plan.spec.application.volumes["db1"]
+        return f"restore a dump into the new volume {volume}, compare the rows; {_storage(plan)} is only read"
+    taken = plan.taken
+    move = "its files move into" if taken.before == "." else f"its folder {taken.before} is renamed to"
+    return f"reuse {_storage(plan)} for db1 ({move} {taken.after}; nothing is copied)"
+
+
+def _start_step(plan: Adoption) -> str:
+    step = "start db1"
+    if plan.override:
+        step += f"; the service {plan.override.service} becomes an endpoint that leads to it"
+    if plan.override or not plan.dump:
+        step += f"; connect as {plan.spec.owner}, and undo the adoption if that fails"
+    return step
+
+
+def _added_lines(override: Override) -> Iterator[str]:
+    file = Path(override.file).name
+    if override.copy:
+        yield f"appended to {file} (a copy stays in {override.copy}):"
+    else:
+        yield f"new file {file}:"
+    for line in override.text.splitlines():
+        yield f"  + {line}"
+
+
+def _notes(plan: Adoption) -> Iterator[str]:
+    yield "notes:"
+    for remark in plan.remarks:
+        note = f"  - {remark.code}: {remark.message}"
+        if remark.hint:
+            note += f"\n      {remark.hint}"
+        yield note
+
+
+def _undo_steps(project: Project, record: Record) -> Iterator[str]:
+    yield "make db1 the primary, stop the cluster"
+    if not record.dump:
+        yield f"move the data back within {record.taken.volume}"
+    if record.override:
+        yield f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"
+    else:
+        yield f"start {record.container}"
+    yield _cleanup_step(project.spec, record)
+    yield f"rename the folder {project.root.name}"
+
+
+def _cleanup_step(spec: ClusterSpec, record: Record) -> str:
+    deleted = [node.name for node in spec.nodes if not node.volume]
+    deleted += [name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data]
+    step = "once it answers, "
+    if not record.dump:
+        step += "drop haop's roles, "
+    step += f"delete the cluster's other volumes: {', '.join(deleted)}"
+    if "backup" in spec.sidecars:
+        step += "; no more backups are taken"
+    return step
+
+
+def _numbered(steps: Iterable[str]) -> list[str]:
+    return ["steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1))]
 
 
 def _way_back(plan: Adoption | Record) -> str:
     return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: haop adopt --undo"
-
-
-def _restart_policy(before: str) -> str:
-    return "" if before == "no" else f"set its restart policy to no (now {before}); "
 
 
 def _resume_lines(plan: Record) -> list[str]:
