@@ -7,7 +7,7 @@ from typing import Any
 from typer.core import TyperGroup
 
 from haop.cli import habits
-from haop.cli.terminal import screen_width
+from haop.cli.screen import screen_width
 
 TASKS = {
     "The main job": ("init", "up", "status", "drill", "logs"),

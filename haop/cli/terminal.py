@@ -1,4 +1,4 @@
-"""How haop behaves on a terminal: verbosity, width, encoding, signals, and how an error is printed."""
+"""How haop behaves on a terminal: verbosity, encoding, signals, and how an error is printed."""
 
 import codecs
 import errno
@@ -8,7 +8,7 @@ import os
 import signal
 import sys
 from contextlib import suppress
-from typing import IO, TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any
 
 from haop.cli import json_output
 from haop.errors import HaopError
@@ -45,35 +45,6 @@ def set_verbosity(ctx: "typer.Context", *, quiet: bool, verbose: bool) -> None:
         log.setLevel(logging.DEBUG)
         ctx.call_on_close(lambda: log.removeHandler(handler))
         ctx.call_on_close(lambda: log.setLevel(logging.NOTSET))
-
-
-def screen_width(stream: IO[str] | None) -> int | None:
-    """The columns of the terminal that a stream writes to. None for a file, a pipe, or a terminal without a size."""
-    try:
-        width = os.get_terminal_size(stream.fileno()).columns if stream else 0
-    except (OSError, ValueError):
-        return None
-    chosen = os.environ.get("COLUMNS", "")  # rich obeys it, too
-    return (int(chosen) if width and chosen.isdecimal() else width) or None
-
-
-def wrap_standard_error() -> None:
-    """On a terminal, wrap all that goes to standard error: also the questions and usage errors that typer prints.
-
-    Standard output is not treated so, because it also carries documents, such as JSON and connection strings.
-    """
-    if screen_width(sys.stderr):
-        raw = io.FileIO(sys.stderr.fileno(), "w", closefd=False)
-        sys.stderr = _WrappingStream(
-            io.BufferedWriter(raw), sys.stderr.encoding, sys.stderr.errors, line_buffering=True
-        )
-
-
-def wrapped_for(stream: IO[str], text: str, *, hang: int = 2) -> str:
-    """The text in lines that fit the stream's terminal; unchanged if it has none."""
-    from haop.model.wrapping import wrap
-
-    return wrap(text, width, hang=hang) if (width := screen_width(stream)) else text
 
 
 def show_warnings() -> None:
@@ -175,13 +146,6 @@ def _replace_unencodable(error: UnicodeError) -> tuple[str, int]:
     assert isinstance(error, UnicodeEncodeError)
     text = error.object[error.start : error.end].translate(_ASCII)
     return text.encode("ascii", "backslashreplace").decode("ascii"), error.end
-
-
-class _WrappingStream(io.TextIOWrapper):
-    def write(self, text: str) -> int:
-        # typer writes empty bytes to tell a binary stream from a text stream, and expects this stream's TypeError.
-        super().write(wrapped_for(self, text) if text else text)
-        return len(text)
 
 
 class _StandardErrorHandler(logging.Handler):

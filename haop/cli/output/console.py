@@ -20,7 +20,7 @@ from rich.spinner import Spinner
 from rich.style import Style
 from rich.text import Text
 
-from haop.cli.terminal import screen_width, wrapped_for
+from haop.cli.screen import screen_width, wrapped_for
 from haop.model.service import LogLine
 from haop.model.text import escape_controls
 from haop.model.wrapping import pieces

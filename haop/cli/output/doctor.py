@@ -11,7 +11,7 @@ from rich.text import Text
 
 from haop.cli.output import Result, verbatim
 from haop.cli.output.status import STYLES, findings_document
-from haop.cli.terminal import screen_width
+from haop.cli.screen import screen_width
 from haop.doctor import protection
 from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.examination import Examination, FixResult

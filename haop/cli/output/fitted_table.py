@@ -9,7 +9,7 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table
 from rich.text import Text
 
-from haop.cli.terminal import screen_width
+from haop.cli.screen import screen_width
 from haop.model.wrapping import unbreakable
 
 _WRAPPED_WIDTH = 24  # a column of sentences is readable from that width on
