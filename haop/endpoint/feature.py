@@ -97,7 +97,7 @@ class EndpointFeature(Feature):
                     yield Route(
                         address=Endpoint(LOOPBACK, endpoint.port), failure=replace(failure, node=each), inside=each
                     )
-            for containers in running.guests(cluster).running().values() if spec.application.hosts_endpoint else ():
+            for containers in cluster.runtime.guests.running().values() if spec.application.hosts_endpoint else ():
                 yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name, engine=containers)
         elif spec.deployment.in_containers and (
             spec.application.shares_machine or not endpoint.port or endpoint.listen != LOOPBACK

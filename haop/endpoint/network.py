@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from haop.cluster import Cluster
-from haop.endpoint import rehearsal, running
+from haop.endpoint import rehearsal
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
@@ -84,7 +84,7 @@ def remove(cluster: Cluster) -> None:
     if _file(cluster).exists():
         from haop.docker import helpers
 
-        helpers.remove_labelled(running.guests(cluster).local, f"{_PROJECT}={_project(cluster.project.spec)}")
+        helpers.remove_labelled(cluster.runtime.guests.local, f"{_PROJECT}={_project(cluster.project.spec)}")
         state_file.remove(_file(cluster))
 
 
@@ -133,7 +133,7 @@ def _remove_predecessor(cluster: Cluster) -> None:
     """After a move from hosts to hosts, the other machines still have the containers of the earlier cluster."""
     from haop.docker import helpers
 
-    docker = running.guests(cluster).local
+    docker = cluster.runtime.guests.local
     for labels in _containers(docker, f"{_NETWORK}={_network(cluster)}"):
         if labels[_PROJECT] != _project(cluster.project.spec):
             helpers.remove_labelled(docker, f"{_PROJECT}={labels[_PROJECT]}")
@@ -171,7 +171,7 @@ def _compose(cluster: Cluster, *arguments: str) -> None:
 
     endpoint = cluster.project.spec.endpoint
     assert endpoint
-    helpers.ensure_network(running.guests(cluster).local, str(endpoint.network))
+    helpers.ensure_network(cluster.runtime.guests.local, str(endpoint.network))
     state_file.replace(_file(cluster), json.dumps(_document(cluster, endpoint), indent=1).replace("$", "$$"))
     Compose(_file(cluster), cluster.project.root / ENV).run(*arguments, report=lambda _line: None)
 

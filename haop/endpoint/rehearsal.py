@@ -27,7 +27,7 @@ def run(cluster: Cluster, address: Endpoint, start: Callable[[str], None], progr
     """
     from haop.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-    containers, name = running.guests(cluster).local, f"{cluster.project.spec.name}-move-rehearsal"
+    containers, name = cluster.runtime.guests.local, f"{cluster.project.spec.name}-move-rehearsal"
     with progress.step(f"try {address.host} with the new cluster"):
         running.provide_service(cluster)
         running.provide_service(cluster, only_here=True)

@@ -5,15 +5,12 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from haop.cluster import Cluster
-from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
+from haop.endpoint.config import ReplicaEndpoint, to_primary
 from haop.errors import HaopError
 from haop.model.service import State
-
-if TYPE_CHECKING:
-    from haop.runtimes.hosts.guests import Guests
 
 _LOG = logging.getLogger(__name__)
 _FORMER_IMAGE = "haproxy:"  # over hosts, an earlier release's endpoint has no script until `haop up` replaces it
@@ -32,44 +29,28 @@ class Running:
 
 def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
     """Those that lead to the primary; with `for_reads`, the one for standbys, too."""
-    spec, runtime = cluster.project.spec, cluster.runtime
-    names = [*to_primary(spec), *({ReplicaEndpoint.name} & spec.sidecars.keys() if for_reads else ())]
-
-    def run(name: str, *arguments: str) -> str:
-        return runtime.run_script(cluster.sidecar(name), *arguments)
-
-    states = {name: runtime.state(name) for name in names}
-    return [
-        Running(name, partial(run, name))
-        for name, found in states.items()
-        if found.state is State.RUNNING and not (found.image or "").startswith(_FORMER_IMAGE)
-    ] + _guests(cluster)
-
-
-def _guests(cluster: Cluster) -> list[Running]:
-    if not cluster.project.spec.application.hosts_endpoint:
-        return []
-    service = cluster.sidecar(PrimaryEndpoint.name)
-    return [Running(service.name, run, place) for place, run in guests(cluster).scripts(service).items()]
+    spec = cluster.project.spec
+    names = [*to_primary(spec)]
+    if for_reads and ReplicaEndpoint.name in spec.sidecars:
+        names.append(ReplicaEndpoint.name)
+    found = [Running(name, partial(_run_script, cluster, name)) for name in names if _takes_commands(cluster, name)]
+    if endpoint := spec.application.hosts_endpoint:
+        scripts = cluster.runtime.guests.scripts(cluster.sidecar(endpoint.name))
+        found += [Running(endpoint.name, run, place) for place, run in scripts.items()]
+    return found
 
 
 def stopped_guests(cluster: Cluster) -> list[str]:
     """Over hosts: the machines on which the application's service exists, and does not run."""
-    states = guests(cluster).states() if cluster.project.spec.application.hosts_endpoint else {}
-    return [place for place, is_running in states.items() if not is_running]
+    if not cluster.project.spec.application.hosts_endpoint:
+        return []
+    return [place for place, is_running in cluster.runtime.guests.states().items() if not is_running]
 
 
 def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
     """Over hosts: write the files of the application's service; see `Guests.provide`."""
-    if guest := cluster.project.spec.application.hosts_endpoint:
-        guests(cluster).provide(cluster.sidecar(guest.name), only_here=only_here)
-
-
-def guests(cluster: Cluster) -> "Guests":
-    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
-
-    assert isinstance(cluster.runtime, HostsRuntime)
-    return cluster.runtime.guests
+    if endpoint := cluster.project.spec.application.hosts_endpoint:
+        cluster.runtime.guests.provide(cluster.sidecar(endpoint.name), only_here=only_here)
 
 
 def on_each(endpoints: Sequence[Running], act: Callable[[Running], T]) -> list[T]:
@@ -91,3 +72,12 @@ def tell(cluster: Cluster, *arguments: str, for_reads: bool = False) -> None:
         on_each(find(cluster, for_reads=for_reads), run)
     except HaopError as error:
         _LOG.debug("%s: %s", arguments[0], error.message)
+
+
+def _takes_commands(cluster: Cluster, name: str) -> bool:
+    found = cluster.runtime.state(name)
+    return found.state is State.RUNNING and not (found.image or "").startswith(_FORMER_IMAGE)
+
+
+def _run_script(cluster: Cluster, name: str, *arguments: str) -> str:
+    return cluster.runtime.run_script(cluster.sidecar(name), *arguments)

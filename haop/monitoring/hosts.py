@@ -75,7 +75,7 @@ class ReportedRuntime(HostsRuntime):
 
     def __init__(self, project: Project) -> None:
         super().__init__(project, "")
-        self.guests = _ReportedGuests(project, self._all_reports)
+        self._guests = _ReportedGuests(project, self._all_reports)
         self._lock = threading.Lock()
         self._read_at = -_CACHED_SECONDS
         # For each host: its report, and when it changed. By this machine's clock, because the hosts' may differ.

@@ -161,6 +161,11 @@ class Runtime(Protocol):
         """Host-level fault injection; None if all services are on this machine."""
         return None
 
+    @property
+    def guests(self) -> "GuestEndpoints":
+        """The endpoints beside the application; only for a cluster over hosts."""
+        raise HaopError("the cluster does not run on several hosts")
+
     def containers(self, name: str) -> "Containers":
         """The containers on the machine of a service; only for a deployment `in_containers`."""
         raise HaopError(f"{name} does not run in a container")
@@ -302,6 +307,29 @@ class Machines(Protocol):
 
     def clear_faults(self) -> None:
         """Clear all of these faults immediately."""
+
+
+class GuestEndpoints(Protocol):
+    """The endpoints among an application's containers, on any host and on this machine."""
+
+    @property
+    def local(self) -> "Containers":
+        """The containers of this machine."""
+
+    def provide(self, service: Service, *, only_here: bool = False) -> None:
+        """Write their scripts and secrets; with `only_here`, not to other machines."""
+
+    def states(self) -> Mapping[str, bool]:
+        """The machines that have one, and whether it runs."""
+
+    def running(self) -> Mapping[str, "Containers"]:
+        """The containers of each machine on which one runs."""
+
+    def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
+        """For each of these machines, a function that runs a command of the service's script."""
+
+    def address(self, place: str) -> str:
+        """The address of the container on that machine."""
 
 
 class Files(Protocol):

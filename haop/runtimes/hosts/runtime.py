@@ -47,7 +47,11 @@ class HostsRuntime(Runtime):
         self._stacks = {host.name: HostStack(project, identity, host) for host in self._hosts.machines}
         self._found: dict[str, HostStack] = {}  # the host of each orphan, by the name from `name_of`
         self.orphan_finder = OrphanFinder(project, identity, self._stacks)
-        self.guests = Guests(project, self._stacks)
+        self._guests = Guests(project, self._stacks)
+
+    @property
+    def guests(self) -> Guests:
+        return self._guests
 
     @property
     def tls(self) -> bool:
