@@ -24,7 +24,7 @@ from haop.model.service import State
 from haop.model.settings import SUPERUSER
 from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, connected
-from haop.project import ENV
+from haop.project import ENV, env_file
 from haop.project.audit import record
 from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
 from haop.system import state_file
@@ -162,7 +162,7 @@ def add_own_superuser(cluster: Cluster, state: Record) -> bool:
     if not running or not (create(cluster.secrets.postgres_password) or any(map(create, of_stack(cluster)))):
         return False
     path = cluster.project.root / ENV
-    text = path.read_bytes()
-    state_file.replace(path, text + b"\n" * (not text.endswith(b"\n")) + f"{ADMIN_KEY}={own}\n".encode(), mode=0o600)
+    text = env_file.with_values(path.read_bytes().decode(), {ADMIN_KEY: own})
+    state_file.replace(path, text.encode(), mode=0o600)
     record(cluster.project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
     return True

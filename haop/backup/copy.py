@@ -3,7 +3,6 @@
 Its `haop.toml` and `.env` never name the repository, the store or a notification address.
 """
 
-import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,7 +21,7 @@ from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, placement, render
 from haop.operations.init import InitOptions
-from haop.project import CONFIG, ENV, rendering
+from haop.project import CONFIG, ENV, env_file, rendering, toml_text
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
@@ -131,11 +130,9 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)
     files = rendering.project(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
-    for key in _ROLES:
-        line = f"{key}='{source.secrets.values[key]}'"
-        files[ENV] = re.sub(rf"(?m)^{key}=.*", lambda _, line=line: line, files[ENV])  # type: ignore[misc]
-    if old.local.user:
-        files[CONFIG] = files[CONFIG].replace('# user = "postgres"', f'user = "{old.local.user}"')
+    files[ENV] = env_file.with_values(files[ENV], {key: source.secrets.values[key] for key in _ROLES})
+    if old.local.user and runtime == "local":
+        files[CONFIG] = toml_text.with_table(files[CONFIG], "local", {"user": old.local.user})
     return files
 
 

@@ -13,7 +13,7 @@ from haop.model.config.sidecar import LINK
 from haop.model.settings import FOLLOWER
 from haop.operations import up
 from haop.postgres import replication
-from haop.project import Project, config_file, load, relation
+from haop.project import Project, config_file, load, relation, toml_text
 from haop.project.audit import audited
 from haop.project.relation import Relation, Report, Stage
 from haop.system.progress import Progress
@@ -68,7 +68,7 @@ def after_deletion(project: Project) -> None:
 
 
 def _forget(project: Project) -> None:
-    config_file.write(project, config_file.without_table(config_file.read(project), TABLE))
+    config_file.write(project, toml_text.without_table(config_file.read(project), TABLE))
     relation.forget(project.records)
 
 

@@ -60,12 +60,7 @@ def _with_written(text: str, key: str, written: str | None) -> str:
         elif written is None or each.value is None:
             result += original.removesuffix(original.lstrip()).rstrip(" \t")  # the blank lines above it
         else:
-            before, _, after = _parts(each)
-            if after.startswith("#"):  # it would become a part of a value without quotes
-                after = f" {after}"
-            if not written and after.strip():  # older versions of python-dotenv would take the comment for the value
-                before += "''"
-            result += before + written.replace("\n", newline) + after
+            result += _rewritten(each, written.replace("\n", newline))
             is_present = True
     if written is not None and not is_present:
         if result and not result.endswith(("\r", "\n")):
@@ -74,6 +69,18 @@ def _with_written(text: str, key: str, written: str | None) -> str:
     if text.startswith("\ufeff"):
         return f"\ufeff{result}"
     return result
+
+
+def _rewritten(binding: "Binding", written: str) -> str:
+    before, _, after = _parts(binding)
+    # Outside quotes, a # begins a comment only after a space.
+    if written.startswith("#"):
+        before = before.rstrip()
+    if after.startswith("#"):
+        after = f" {after}"
+    if not written and after.strip():  # so that no reader takes the comment for the value
+        written = "''"
+    return before + written + after
 
 
 def _parts(binding: "Binding") -> tuple[str, str, str]:

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from difflib import SequenceMatcher
+from functools import lru_cache
 from typing import Any, TypeAlias
 
 Keys: TypeAlias = tuple[str | int, ...]  # from the top of the document; a number is an entry of an array of tables
@@ -154,7 +155,8 @@ def _complete(text: str) -> Iterator[str]:
             pending = ""
 
 
-def _names(statement: str) -> list[str]:
+@lru_cache(maxsize=1024)  # each step of an edit splits the text again
+def _names(statement: str) -> tuple[str, ...]:
     """The parts of its dotted key, without quotes."""
     import tomlkit
     from tomlkit.items import Table
@@ -165,7 +167,7 @@ def _names(statement: str) -> list[str]:
         (name,) = item
         names.append(name)
         item = item[name]
-    return names
+    return tuple(names)
 
 
 def _dotted(keys: Keys) -> str:

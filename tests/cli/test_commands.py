@@ -409,7 +409,17 @@ def test_help_and_version_import_no_heavy_library(folder: Path, option: str) -> 
     done = run_subprocess(sys.executable, "-c", program, cwd=folder)
     loaded = set(done.stderr.split())
     assert {"haop", "typer"} <= loaded
-    assert not loaded & {"psycopg", "docker", "jinja2", "rich", "psutil", "cryptography", "dotenv", "msgspec"}
+    assert not loaded & {
+        "psycopg",
+        "docker",
+        "jinja2",
+        "rich",
+        "psutil",
+        "cryptography",
+        "dotenv",
+        "msgspec",
+        "tomlkit",
+    }
 
 
 # --- On a running cluster: standard output and standard error
