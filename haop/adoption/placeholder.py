@@ -46,7 +46,9 @@ def deleted_at(cluster: Cluster, state: Record) -> datetime | None:
 
 def _path(cluster: Cluster, lines: Override) -> PurePosixPath | None:
     found = cluster.runtime.containers(_ENDPOINT).inspect(_ENDPOINT)
-    mounts = (mount for mount in (found["Mounts"] if found else ()) if mount.get("Name") == name(lines))
+    if not found:
+        return None
+    mounts = (mount for mount in found["Mounts"] if mount.get("Name") == name(lines))
     return next((PurePosixPath(mount["Destination"], _FILE) for mount in mounts), None)
 
 

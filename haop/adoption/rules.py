@@ -158,10 +158,12 @@ def _endpoint(old: OldContainer, server: OldServer, choices: Choices) -> ProxySp
     """An endpoint on the old port that admits the same remote addresses as the old server."""
     address, port = old.published.get(server.port, ("", 0))
     allow = []
-    for source in server.sources if old.is_public else ():
-        with suppress(ValueError):  # a host name, samenet, IPv6
-            network = IPv4Network("0.0.0.0/0" if source == "all" else source, strict=False)
-            allow += [] if network.is_loopback else [str(network)]
+    if old.is_public:
+        for source in server.sources:
+            with suppress(ValueError):  # a host name, samenet, IPv6
+                network = IPv4Network("0.0.0.0/0" if source == "all" else source, strict=False)
+                if not network.is_loopback:
+                    allow.append(str(network))
     is_own = allow and address not in {"", EVERY_ADDRESS} and ":" not in address
     return ProxySpec(
         port=port,

@@ -221,7 +221,8 @@ class Keeper:
     def observe(self, only: list[str] | None = None) -> dict[str, Server]:
         """The nodes that answer. Changes nothing."""
         servers = {}
-        for name in self._slots if only is None else only:
+        names = self._slots if only is None else only
+        for name in names:
             with suppress(psycopg.Error):
                 row = self._session(name).execute(_SERVER, [self.settings["role"]]).fetchone()
                 assert row

@@ -118,10 +118,11 @@ def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Se
 
 def _with_backup(services: Sequence[BackupService], name: str) -> BackupService:
     """The service whose repository has that backup; the first, if none has it."""
-    for service in services if len(services) > 1 else ():
-        with started(service.cluster, service.name):
-            if any(each.id == name for each in service.read(nowait=True).backups):
-                return service
+    if len(services) > 1:
+        for service in services:
+            with started(service.cluster, service.name):
+                if any(each.id == name for each in service.read(nowait=True).backups):
+                    return service
     return services[0]
 
 

@@ -259,7 +259,10 @@ class _Mover:
             self._types[item.schema, item.name] = item.home, name
 
     def _object(self, item: Item, name: str) -> str:
-        types = [self._name(each.schema, each.name) + "[]" * each.array for each in _arguments(item, self._types)]
+        types = []
+        for each in _arguments(item, self._types):
+            element = self._name(each.schema, each.name)
+            types.append(f"{element}[]" if each.array else element)
         if item.kind == "OPERATOR":
             return f"OPERATOR {item.schema}.{name} ({', '.join(['NONE', *types][-2:])})"
         signature = f"({', '.join(types)})" if item.kind == "ROUTINE" else ""

@@ -137,8 +137,9 @@ def _differences(answer: Mapping[str, Any], databases: Mapping[str, str], status
         yield f"its replica is {replica}, but {actual} answer"
     yield from (f"it cannot connect to {name}" for name, state in _others(answer).items() if state == DISCONNECTED)
     servers = _nested(answer, "details", "servers")
-    for server in servers if isinstance(servers, list) else ():
-        yield from _role(server, status)
+    if isinstance(servers, list):
+        for server in servers:
+            yield from _role(server, status)
 
 
 def _pinned(answer: Mapping[str, Any], status: ClusterStatus) -> Iterator[str]:

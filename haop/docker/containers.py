@@ -300,10 +300,9 @@ class Containers:
 
     def visible_to_kernel(self, services: Sequence[str]) -> bool:
         """Whether container processes are visible to this kernel. One visible container proves it."""
-        found = (self.inspect(name) for name in (() if self._processes_visible else services))
-        self._processes_visible = self._processes_visible or any(
-            container and kernel.is_visible(container) for container in found
-        )
+        if not self._processes_visible:
+            found = (self.inspect(name) for name in services)
+            self._processes_visible = any(container and kernel.is_visible(container) for container in found)
         return self._processes_visible
 
     def servers(self, service: str) -> list[str]:

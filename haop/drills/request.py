@@ -30,7 +30,8 @@ def prepare(cluster: Cluster, operator: Operator, *, allow_production: bool) -> 
 def possible(cluster: Cluster, wanted: Plan, *, skip_others: bool) -> Plan:
     """The plan without the drills that this cluster cannot run; these are refused, unless `skip_others`."""
     unavailable = {drill.name: reason for drill in wanted.drills if (reason := drill.unsupported_reason(cluster))}
-    for name, reason in () if skip_others else unavailable.items():
+    if unavailable and not skip_others:
+        name, reason = next(iter(unavailable.items()))
         raise Refused(
             f"drill {name} is not possible: {reason}",
             hint=Hint("haop drill list shows what this cluster can run", "drill"),

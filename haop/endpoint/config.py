@@ -87,7 +87,8 @@ class PrimaryEndpoint(Sidecar):
         secrets = {"nodes": "".join(nodes), "password": f"{context.secrets['MONITOR_PASSWORD']}\n"}
         secrets |= {"ca.crt": context.authority} if context.authority else {}
         if self.guest_of:
-            secrets |= {"passfile": _passfile(context), "stop_with_stack": "yes\n" * self.settings.stop_with_stack}
+            secrets["passfile"] = _passfile(context)
+            secrets["stop_with_stack"] = "yes\n" if self.settings.stop_with_stack else ""
         secrets |= _secrets_over_hosts(context)
         has_own_network = context.own_network or bool(self.guest_of)
         dockerfile = shipped("compose") / "endpoint" / "Dockerfile"

@@ -97,8 +97,9 @@ class EndpointFeature(Feature):
                     yield Route(
                         address=Endpoint(LOOPBACK, endpoint.port), failure=replace(failure, node=each), inside=each
                     )
-            for containers in cluster.runtime.guests.running().values() if spec.application.hosts_endpoint else ():
-                yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name, engine=containers)
+            if spec.application.hosts_endpoint:
+                for containers in cluster.runtime.guests.running().values():
+                    yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name, engine=containers)
         elif spec.deployment.in_containers and (
             spec.application.shares_machine or not endpoint.port or endpoint.listen != LOOPBACK
         ):

@@ -64,9 +64,11 @@ class Servers:
                         session.execute(_SHUT_DOWN)
                 return None
             if own.stage is not Stage.SOURCE:
-                for node in nodes if own.stage is Stage.FOLLOWER else ():
-                    with self._session(node.name) as session:  # of its time as primary; they would retain WAL for ever
-                        session.execute(_DROP_OTHERS)
+                if own.stage is Stage.FOLLOWER:
+                    for node in nodes:
+                        with self._session(node.name) as session:
+                            # The slots of its time as primary would retain WAL for ever.
+                            session.execute(_DROP_OTHERS)
                 return next(iter(nodes), None)
             primaries = (node for node in nodes if node.is_primary)
             primary = max(primaries, key=lambda node: node.position.timeline, default=None)

@@ -243,8 +243,9 @@ def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     yield f"while this machine is off, {host} keeps up to {offer.wal_limit} of WAL for it; no commit waits for it"
     if free is not None and free < offer.bytes * len(spec.nodes) * _DISK_FACTOR:
         yield f"{size(free)} are free: too little for the {len(spec.nodes)} nodes that run after haop promote"
-    for archive in archives(spec.sidecars).values() if chosen.is_new else ():
-        yield f"after haop promote, backups go to {archive.repository} on this machine"
+    if chosen.is_new:
+        for archive in archives(spec.sidecars).values():
+            yield f"after haop promote, backups go to {archive.repository} on this machine"
     if place.copy:
         yield f"add haop's lines for the service {place.copy.lines.service} to {Path(place.copy.lines.file).name}"
     mounted = (source for source, _, _ in spec.compose.mounts) if chosen.is_new else ()

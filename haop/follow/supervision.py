@@ -188,7 +188,8 @@ def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[
             with tolerated(f"{primary.name} may not have shut down cleanly"):  # the control file decides
                 cluster.engine.stop(primary.name)
         # Writes wait for the answer, so the standbys are fenced after it; only this guard could promote one.
-        for node in [primary] if primary else project.spec.nodes:
+        to_fence = [primary] if primary else project.spec.nodes
+        for node in to_fence:
             if (found := runtime.state(node.name)).state is not State.ABSENT and not found.fenced:
                 runtime.data.fence(node.name)
     ended = control.parse(runtime.data.read(former, control.PATH) or b"") if former else None

@@ -146,8 +146,9 @@ def _start(cluster: Cluster) -> None:
     """Once the endpoint runs again, start what was stopped with it, and connect the nodes to its project's networks."""
     project, runtime = cluster.project, cluster.runtime
     if not (since := stopped_at(project)):
-        for node in project.spec.nodes if project.spec.compose.networks and not guard_hold.reason(project) else ():
-            runtime.reconnect(node.name)
+        if project.spec.compose.networks and not guard_hold.reason(project):
+            for node in project.spec.nodes:
+                runtime.reconnect(node.name)
         return
     if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == guard_hold.REPLACING):
         return

@@ -152,7 +152,8 @@ def suspects(view: View, now: float) -> list[str]:
     if not view.has_second_route or view.busy:
         return []
     primary, found = primary_of(view), []
-    for name in [primary.name] if primary else _possible_primaries(view):
+    names = [primary.name] if primary else _possible_primaries(view)
+    for name in names:
         node = view.nodes[name]
         is_silent = node.misses and node.misses[-1].kind.may_be_route and now - node.alive_at >= _SUSPECT_SECONDS
         if not node.down and (is_silent or (node.refusals and node.refusals[-1].kind.may_be_route)):

@@ -119,9 +119,8 @@ class Guard:
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
         if spec.application.shares_machine:
             run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
-        for feature in features(of_follower=True) if spec.has_link else ():
-            if type(feature).supervise is not Feature.supervise:
-                run_supervised(feature.name, partial(feature.supervise, self._cluster, until), until, self._problems)
+        if spec.has_link:
+            self._supervise_features(until)
         if spec.logical and not spec.follows:
             run_supervised("logical slots", partial(keep_until, self._cluster, until), until, self._problems)
         if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
@@ -146,11 +145,17 @@ class Guard:
         trends.sample(self._cluster)
         until.wait(scaled(trends.INTERVAL_SECONDS))
 
+    def _supervise_features(self, until: threading.Event) -> None:
+        for feature in features(of_follower=True):
+            if type(feature).supervise is not Feature.supervise:
+                run_supervised(feature.name, partial(feature.supervise, self._cluster, until), until, self._problems)
+
     def _follow_passwords(self, until: threading.Event) -> None:
         while not until.wait(_PASSWORD_SECONDS):
-            for feature in features() if self._cluster.accounts.held_passwords else ():
-                with tolerated("new passwords of .env were not set"), suppress(NoPrimary):
-                    feature.follow_passwords(self._cluster)
+            if self._cluster.accounts.held_passwords:
+                for feature in features():
+                    with tolerated("new passwords of .env were not set"), suppress(NoPrimary):
+                        feature.follow_passwords(self._cluster)
 
     def _restore_statistics(self, until: threading.Event) -> None:
         """Analyse the tables once on each new timeline. Runs in a thread of its own, because that may take minutes."""

@@ -74,7 +74,9 @@ def is_running() -> bool:
 def enabled_unit(project: Project) -> Path | None:
     """The project's unit that systemd starts at boot, whoever has installed it. Starts no program."""
     places = [(_SYSTEM_UNITS, _SYSTEM_TARGET), *([(_USER_UNITS, _USER_TARGET)] if _lingers() else [])]
-    for folder, target in places if _MANAGER.is_dir() else ():
+    if not _MANAGER.is_dir():
+        return None
+    for folder, target in places:
         with suppress(OSError, RuntimeError):  # no such unit; no home folder
             link = folder.expanduser() / f"{target}.wants" / _name(project)
             if _is_written_for(project, link):

@@ -138,8 +138,9 @@ class LogicalFeature(Feature):
                             ),
                         ) from error
             primary, standbys = candidates()
-            for standby in standbys if primary and primary.slots else ():
-                slots.wake(standby.name)  # a copy that is behind makes the consumer get changes twice
+            if primary and primary.slots:
+                for standby in standbys:
+                    slots.wake(standby.name)  # a copy that is behind makes the consumer get changes twice
 
     @contextmanager
     def around_planned_stop(

@@ -49,8 +49,12 @@ def require_own_data(spec: ClusterSpec, status: ClusterStatus, names: Collection
     Raises:
         Refused: a node's container has data outside its volume.
     """
-    for node in status.reachable if spec.deployment.in_containers else ():
-        for entry in _outside(spec, node) if node.name in names else ():
+    if not spec.deployment.in_containers:
+        return
+    for node in status.reachable:
+        if node.name not in names:
+            continue
+        for entry in _outside(spec, node):
             if entry.kind == "tablespace":
                 finding = _tablespace(spec, [node.name], entry)
                 raise Refused(finding.message, hint=finding.hint)

@@ -120,14 +120,15 @@ def _from_parts(text: str, now: datetime) -> datetime:
     of_day = parse_time_of_day(clock[0]) if clock else time()
     name = rest.strip("()") if rest.startswith("(") else rest
     # An abbreviation of this machine's zone tells the two halves of a repeated hour apart.
-    for fold in (0, 1) if name.isalpha() else ():
-        local = _wall_time(day, of_day, now.astimezone()).replace(fold=fold)
-        if (
-            local.year in _YEARS
-            and (found := local.astimezone()).tzname() == name.upper()
-            and found.replace(tzinfo=None) == local
-        ):
-            return found
+    if name.isalpha():
+        for fold in (0, 1):
+            local = _wall_time(day, of_day, now.astimezone()).replace(fold=fold)
+            if (
+                local.year in _YEARS
+                and (found := local.astimezone()).tzname() == name.upper()
+                and found.replace(tzinfo=None) == local
+            ):
+                return found
     zone = _zone(name, text) if name else None
     return _on_clock(_wall_time(day, of_day, now.astimezone(zone)), zone)
 

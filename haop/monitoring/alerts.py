@@ -173,7 +173,10 @@ def rules() -> str:
 def _rule(alert: Alert) -> Iterator[str]:
     yield f"- alert: {alert.name}"
     yield "  expr: |"
-    yield from (f"    {line}" for line in ([alert.expression] if alert.expression else _expression(alert)))
+    if alert.expression:
+        yield f"    {alert.expression}"
+    else:
+        yield from (f"    {line}" for line in _expression(alert))
     if alert.seconds:
         yield f"  for: {alert.seconds}s"
     yield f"  labels: {{severity: {alert.severity}}}"

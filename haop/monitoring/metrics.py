@@ -145,7 +145,12 @@ def _drill(key: str) -> Callable[[Snapshot], Samples]:
 
 
 def _pools(column: str) -> Callable[[Snapshot], Samples]:
-    return lambda snapshot: ((pool, float(pool[column])) for pool in (snapshot.slow.pools if snapshot.slow else ()))
+    def samples(snapshot: Snapshot) -> Samples:
+        if not snapshot.slow:
+            return ()
+        return ((pool, float(pool[column])) for pool in snapshot.slow.pools)
+
+    return samples
 
 
 def _seconds(moment: datetime | None) -> float | None:

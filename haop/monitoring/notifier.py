@@ -162,8 +162,12 @@ class Notifier:
                 _LOG.warning("%s did not accept a message; haop keeps trying", recipient.name)
             with self._lock:
                 # Some of a group may have got it.
-                (self._failing.discard if accepted or recipient.is_group else self._failing.add)(recipient.key)
-                for message in waiting[:1] if accepted else waiting:
+                if accepted or recipient.is_group:
+                    self._failing.discard(recipient.key)
+                else:
+                    self._failing.add(recipient.key)
+                attempted = waiting[:1] if accepted else waiting
+                for message in attempted:
                     if delivery := self._deliveries.get(message.id):
                         delivery["receivers"][recipient.name] = accepted
                 if accepted or (recipient.is_group and failures >= _GROUP_ATTEMPTS):

@@ -143,9 +143,10 @@ def _carried(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]:
         for table, values in config_file.tables(old).items()
         if table.partition(".")[0] not in {"postgres", *_EXCLUDED}
     }
-    for key in () if old.spec.hosts else _RECOVERY:
-        if getattr(old.spec.objectives, f"{key}_seconds") == getattr(Objectives(), f"{key}_seconds"):
-            tables.get("objectives", {}).pop(key, None)  # no failover between hosts meets the defaults of one machine
+    if not old.spec.hosts:  # no failover between hosts meets the defaults of one machine
+        for key in _RECOVERY:
+            if getattr(old.spec.objectives, f"{key}_seconds") == getattr(Objectives(), f"{key}_seconds"):
+                tables.get("objectives", {}).pop(key, None)
     for sidecar in old.spec.sidecars.values():
         if isinstance(sidecar, Archive):
             tables[Archive.name] |= _repository(sidecar, new, is_only_copy=Offsite.name not in old.spec.sidecars)

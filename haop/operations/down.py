@@ -56,8 +56,9 @@ def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callab
                     runtime.stop(name)
         if volumes or cluster.deployment.in_containers:
             with progress.step("delete the data" if volumes else "remove the containers") as set_detail:
-                for name in orphans if volumes else ():
-                    runtime.remove(name)
+                if volumes:
+                    for name in orphans:
+                        runtime.remove(name)
                 runtime.down(volumes=volumes, report=report if volumes else set_detail)
         if volumes:
             _forget_data(cluster)

@@ -236,8 +236,9 @@ def _long_transactions(primary: Endpoint, admin: Login, seconds: float, *, termi
             " AND usesysid NOT IN (SELECT oid FROM pg_roles WHERE rolsuper) ORDER BY xact_start",
             [seconds],
         ).fetchall()
-        for pid, *_ in rows if terminate else ():
-            link.execute("SELECT pg_terminate_backend(%s)", [pid])
+        if terminate:
+            for pid, *_ in rows:
+                link.execute("SELECT pg_terminate_backend(%s)", [pid])
     return tuple(
         f"process {pid} of {user}, {state} for {age} s ({_head(text)})" for pid, user, age, state, text in rows
     )

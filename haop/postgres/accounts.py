@@ -100,10 +100,7 @@ class Accounts:
     @property
     def held_passwords(self) -> dict[str, str]:
         """The passwords that an adopted application has in its own variables, where they differ from `.env`."""
-        with suppress(OSError, ValueError):
-            return (
-                dict(json.loads((self._project.records / HELD_PASSWORDS).read_bytes()))
-                if self._spec.application.shares_machine
-                else {}
-            )
+        if self._spec.application.shares_machine:
+            with suppress(OSError, ValueError):
+                return dict(json.loads((self._project.records / HELD_PASSWORDS).read_bytes()))
         return {}

@@ -44,7 +44,8 @@ def parse(text: str) -> dict[str, Any]:
     document: dict[str, Any] = {}
     for number, line in enumerate(text.splitlines()):
         # The keys below a broken heading must not become those of the table above it.
-        for candidate in (line, f"[unreadable_{number}]") if line.lstrip().startswith("[") else (line,):
+        candidates = (line, f"[unreadable_{number}]") if line.lstrip().startswith("[") else (line,)
+        for candidate in candidates:
             with suppress(ValueError):
                 document, kept = reading.parse(f"{kept}{candidate}\n"), f"{kept}{candidate}\n"
                 break

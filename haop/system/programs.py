@@ -160,7 +160,8 @@ def _started(
 def _terminate(child: "subprocess.Popen[str]", kind: type[BaseException] | None, *_: object) -> None:
     """Kill an interrupted program with all its children. It gets time to clean up, unless it timed out."""
     if kind:
-        for number in (signal.SIGKILL,) if kind is subprocess.TimeoutExpired else (signal.SIGINT, signal.SIGKILL):
+        signals = (signal.SIGKILL,) if kind is subprocess.TimeoutExpired else (signal.SIGINT, signal.SIGKILL)
+        for number in signals:
             with suppress(ProcessLookupError):
                 os.killpg(child.pid, number)
             with suppress(subprocess.TimeoutExpired):

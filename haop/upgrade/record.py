@@ -72,7 +72,10 @@ class Record:
 
     def folder(self, *, new: bool) -> str:
         """Where a node sets the data of one side aside; see `templates/upgrade/data.sh`."""
-        return f"postgres-{(self.after if new else self.before).postgres}{'-restored' * (new and self.is_same_version)}"
+        side = self.after if new else self.before
+        if new and self.is_same_version:
+            return f"postgres-{side.postgres}-restored"
+        return f"postgres-{side.postgres}"
 
     def side(self, *, new: bool) -> dict[str, str]:
         """The variables with which a step recognises the data of one side."""

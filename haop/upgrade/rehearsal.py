@@ -259,7 +259,8 @@ def _require_same_contents(conversion: Conversion, offer: Offer) -> None:
     if missing := offer.missing(conversion.source):
         option = "name an image that has it: --image" if conversion.old.deployment.in_containers else "install it"
         raise Refused(f"PostgreSQL {version} lacks {missing}", hint=f"{option}; or drop it")
-    for collation, there in () if conversion.target.by_dump else offer.changed_collations:
+    if offer.changed_collations and not conversion.target.by_dump:
+        collation, there = offer.changed_collations[0]
         raise Refused(
             f"the collation {collation.locale} of the database {collation.database} changes its version from "
             f"{collation.actual or 'none'} to {there or 'none'}: indexes on text would be wrong",

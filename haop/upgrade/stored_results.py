@@ -55,9 +55,10 @@ def dependents(cluster: Cluster, version: int, *, has_other_ctype: bool = False)
     changes = [change for major, each in VERSIONS.items() if old < major <= version for change in each.changes]
     changes += [TEXT_SEARCH] if has_other_ctype else []
     found: dict[tuple[str, str, str], Dependent] = {}
-    for database, link in databases.each_database(cluster) if changes else ():
-        for each in _in_database(database, link, changes, knows_unicode=VERSIONS[old].builtin_locale):
-            found.setdefault((database, each.kind, each.name), each)
+    if changes:
+        for database, link in databases.each_database(cluster):
+            for each in _in_database(database, link, changes, knows_unicode=VERSIONS[old].builtin_locale):
+                found.setdefault((database, each.kind, each.name), each)
     return [*found.values()]
 
 

@@ -74,7 +74,8 @@ def upgrade(
     cluster, assessment = outcome.state or (cluster, None)
     text = [outcome.text, status(cluster.project.spec, assessment)] if assessment else [outcome.text]
     # The exit code is that of the upgrade, not that of the cluster's health.
-    for refused in assessment.refused_writes if assessment else ():
+    if assessment and assessment.refused_writes:
+        refused = assessment.refused_writes[0]
         show(Result(text), as_json)
         raise Degraded(f"{outcome.text}, but {refused.message}", hint=refused.hint)
     show(Result(text, {"schema": "haop.upgrade/1", **outcome.document}), as_json)

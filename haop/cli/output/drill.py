@@ -66,7 +66,8 @@ def series(runs: Series) -> RenderableType:
         )
     table.add_row(*([""] * 7))
     spreads = [runs.spread(figure) for figure in FIGURES]
-    for name in ("p50", "p95", "max") if len(runs.reports) >= ENOUGH_FOR_P95 else ("p50", "max"):
+    statistics = ("p50", "p95", "max") if len(runs.reports) >= ENOUGH_FOR_P95 else ("p50", "max")
+    for name in statistics:
         table.add_row(name, "", "", *(seconds(getattr(spread, name)) for spread in spreads), "")
     table.add_row("sum", "", "", "", "", "", str(runs.lost))
     count = f"  {len(runs.reports)} of {runs.wanted} drills"

@@ -20,7 +20,9 @@ def _check(code: str, group: Group = Group.SERVERS, runtime: str | None = None) 
 def not_durable(facts: Facts) -> Results:
     """While no server answers, `[postgres.parameters]` shows the setting."""
     yield from _of_servers(facts, "not-durable")
-    for name in () if facts.reachable_servers else ("fsync", "full_page_writes"):
+    if facts.reachable_servers:
+        return
+    for name in ("fsync", "full_page_writes"):
         if facts.spec.parameters.get(name) in {"off", "false", "no", "0"}:
             yield error(
                 f"{name} is off in haop.toml",

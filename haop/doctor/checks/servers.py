@@ -159,12 +159,15 @@ def unknown_slots(facts: Facts) -> Iterator[tuple[str, Slot]]:
 def slot_unreserved(facts: Facts) -> Results:
     """A slot that is about to be lost."""
     yield from facts.primary_gaps()
-    for slot in primary.slots if (primary := _primary(facts)) else ():
-        if slot.wal_status == "unreserved":
-            yield warning(
-                f"the slot {slot.name} exceeds max_slot_wal_keep_size: the next checkpoint may remove its WAL",
-                hint=Hint("let its standby catch up, or raise max_slot_wal_keep_size in haop.toml, then haop up", "up"),
-            )
+    if primary := _primary(facts):
+        for slot in primary.slots:
+            if slot.wal_status == "unreserved":
+                yield warning(
+                    f"the slot {slot.name} exceeds max_slot_wal_keep_size: the next checkpoint may remove its WAL",
+                    hint=Hint(
+                        "let its standby catch up, or raise max_slot_wal_keep_size in haop.toml, then haop up", "up"
+                    ),
+                )
 
 
 @_check("replay-paused")

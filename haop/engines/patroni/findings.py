@@ -209,7 +209,9 @@ def _stored_in_etcd(nodes: PatroniNodes, status: ClusterStatus, endpoint: Endpoi
 
 def _failed_fences(spec: ClusterSpec, keys: survey.EtcdKeys) -> Iterator[Finding]:
     """The errors of nftables that the watchers have stored (haop/agent/fast_failover.py)."""
-    for node in spec.nodes if spec.hosts.fast_failover else ():
+    if not spec.hosts.fast_failover:
+        return
+    for node in spec.nodes:
         if error := keys.keys.get(f"fence-failed/{node.name}"):
             host = spec.host_of(node.name)
             yield Finding(

@@ -40,7 +40,12 @@ class _Record:
     withdrawn: bool = False  # the promotion was abandoned: the former primary accepts writes again
 
     def __str__(self) -> str:
-        return " ".join([str(self.timeline), *([self.node] if self.node else []), *([_WITHDRAWN] * self.withdrawn)])
+        words = [str(self.timeline)]
+        if self.node:
+            words.append(self.node)
+        if self.withdrawn:
+            words.append(_WITHDRAWN)
+        return " ".join(words)
 
 
 class Promotions:

@@ -72,7 +72,8 @@ def all_in_place(members: Members, progress: Progress, note: EventCallback) -> N
     primary, observed = _primary(members), members.observe()
     standbys = [node.name for node in observed.standbys]
     primary_first = pending(members).primary_first(frozenset())
-    for name in [primary, *(node.name for node in observed.replaying)] if primary_first else [*standbys, primary]:
+    order = [primary, *(node.name for node in observed.replaying)] if primary_first else [*standbys, primary]
+    for name in order:
         _restart(members, name, progress, note, is_primary=name == primary)
         if name == primary:
             _verify_replay(members, frozenset(standbys))

@@ -56,7 +56,9 @@ def parse(text: str) -> dict[str, Any]:
         raise LimitError(_TOO_DEEP) from None
     level: list[Any] = [document]
     for _ in range(MAX_DEPTH + 1):
-        values = (value for each in level for value in (each.values() if isinstance(each, dict) else each))
+        values: list[object] = []
+        for each in level:
+            values += each.values() if isinstance(each, dict) else each
         level = [value for value in values if isinstance(value, dict | list)]
     if level:
         raise LimitError(_TOO_DEEP)

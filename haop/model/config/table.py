@@ -170,7 +170,8 @@ class Table:
     def times_of_day(self, name: str, default: str) -> tuple[str, ...]:
         """One time of day in UTC or a list of them, each as `03:00`."""
         value = self._take(name, default, "times of day")
-        texts = [str(each) for each in (value if isinstance(value, list) else [value])]
+        values = value if isinstance(value, list) else [value]
+        texts = [str(each) for each in values]
         times = [self._read(name, parse_time_of_day, re.sub(r"(?i) ?(UTC|Z)$", "", text)) for text in texts]
         if exact := next((time for time in times if time.second or time.microsecond), None):
             raise SpecError(self.key(name), f"expected whole minutes, not {exact}")

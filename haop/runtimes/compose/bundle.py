@@ -37,9 +37,10 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
     state_file.make_folder(folder, mode=0o700)
     for service in services.values():
         _write_secrets(folder / service.name, service)
-        for name in service.folders if project.placement.no_home else ():  # else apply.sh creates it
-            (project.state / name).mkdir(exist_ok=True)
-            (project.state / name).chmod(0o755)  # whatever the umask is: the container's user is another one
+        if project.placement.no_home:  # else apply.sh creates it
+            for name in service.folders:
+                (project.state / name).mkdir(exist_ok=True)
+                (project.state / name).chmod(0o755)  # whatever the umask is: the container's user is another one
     content = _packed(_parts(project, hba))
     scripts = project.spec.compose.init_scripts
     variables = {

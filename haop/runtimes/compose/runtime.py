@@ -96,20 +96,24 @@ class ContainerNetworks:
 
     def cut(self, name: str, *, clients: bool) -> None:
         """Disconnect a node from the replication network and, if `clients`, the applications' network."""
-        for network in (*self.names, *self._joined(name)) if clients else (self._replication,):
+        networks = (*self.names, *self._joined(name)) if clients else (self._replication,)
+        for network in networks:
             self._containers.disconnect(name, network)
 
     def reconnect(self, name: str) -> None:
         """Connect a node to both networks; Docker has lost its names there."""
         found = self._containers.inspect(name)
-        for network in self.missing(found) if found else ():
-            self._connect(name, network)
+        if found:
+            for network in self.missing(found):
+                self._connect(name, network)
         self.join_others(name)
 
     def join_others(self, name: str) -> None:
         """Connect a node to the other projects' networks. It could not start with one that was removed meanwhile."""
         joined = self._joined(name)
-        for network in self._others if self._containers.inspect(name) else ():
+        if not self._containers.inspect(name):
+            return
+        for network in self._others:
             identity = self._containers.network_id(network)
             is_current = identity and joined.get(network) in {identity, ""}  # empty until its first start
             if network in joined and not is_current:
@@ -447,8 +451,9 @@ class ComposeRuntime(Runtime):
             # Saves `haop status` a request: a container that has never stopped has seen no power cut.
             intact = [name for name, found in existing.items() if since and not container_logs.has_stopped(found)]
             yield from container_logs.merged(logs, follow=follow, since=since, intact=intact)
-        for name in existing if newest_first else ():
-            yield from container_logs.newest_first(self.stack.containers, name)
+        else:
+            for name in existing:
+                yield from container_logs.newest_first(self.stack.containers, name)
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
         from haop.docker import exits  # noqa: PLC0415 - see above
@@ -492,9 +497,10 @@ class ComposeRuntime(Runtime):
         names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network a guest could never start again
-        for network in (
-            self._networks.names[1:] if self._spec.application.shares_machine and not volumes else self._networks.names
-        ):
+        networks = self._networks.names
+        if self._spec.application.shares_machine and not volumes:
+            networks = networks[1:]
+        for network in networks:
             containers.remove_network(network)
         if volumes:
             for name in sorted(orphans.find(containers, self._spec.name) - self._spec.application.volumes.keys()):
