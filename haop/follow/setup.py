@@ -28,7 +28,7 @@ from haop.model.server import Role
 from haop.model.service import Endpoint
 from haop.model.text import size
 from haop.operations import placement, render, status
-from haop.project import CONFIG, ENV, STATE, Project, applied, config_file, load, records_of, relation
+from haop.project import CONFIG, ENV, STATE, Project, applied, config_file, load, records_of, relation, toml_text
 from haop.project.audit import audited
 from haop.project.record_file import converted
 from haop.project.relation import Relation, Stage
@@ -87,7 +87,7 @@ def plan(url: str, start: Path, port: int | None, progress: Progress) -> Plan:
     else:
         project = load(root)
         place = Place(root=root, name=project.spec.name, source=source, copy=None)
-        text = config_file.with_table(config_file.read(project), "follow", {"peer": str(source)})
+        text = toml_text.with_table(config_file.read(project), "follow", {"peer": str(source)})
     made = Plan(remote=remote, offer=offer, place=place, text=text, is_new=is_new)
     if is_clone := is_new or new_data.is_needed(Cluster.of(load(root)), offer):
         made = replace(made, deletes_data=not is_new and spec.postgres <= load(root).spec.postgres)
@@ -286,9 +286,7 @@ def _is_same(docker: Containers, name: str, image: Image) -> bool:
 
 
 def _with_image(text: str, name: str) -> str:
-    return (
-        text if node_image(files.specification(text)) == name else config_file.with_key(text, "compose", "image", name)
-    )
+    return text if node_image(files.specification(text)) == name else toml_text.with_key(text, "compose", "image", name)
 
 
 def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
