@@ -17,14 +17,20 @@ reaches the CLI: observation turns it into `Unreachable`.
 
 
 class HaopError(Exception):
-    """An error that an operator can act on."""
+    """An error that an operator can act on. `output` is what another program has said, without haop's words."""
 
     exit_code = 1
 
-    def __init__(self, message: str, *, hint: str | None = None) -> None:
+    def __init__(self, message: str, *, hint: str | None = None, output: str = "") -> None:
         super().__init__(message)
         self.message = message
         self.hint = hint
+        self.output = output
+
+    @property
+    def reason(self) -> str:
+        """What another message quotes of this error."""
+        return self.output or self.message
 
     def __str__(self) -> str:
         return self.message
@@ -44,12 +50,23 @@ class OtherVersion(Refused):
         self.found = found
 
 
+class SettingsRejected(Refused):
+    """PostgreSQL does not accept the rendered `postgresql.conf`."""
+
+    def __init__(self, reason: str, *, unknown_parameter: str | None) -> None:
+        hint = "correct [postgres.parameters] or [postgres.sizing] in haop.toml"
+        super().__init__(f"PostgreSQL rejects its settings: {reason}", hint=hint)
+        self.unknown_parameter = unknown_parameter
+
+
 class BadConfiguration(Refused):
     """A file of the project has an invalid value."""
 
 
 class CommandFailed(HaopError):
     """An external program failed; the message has its last output."""
+
+    returncode: int | None = None  # of the program, if it has ended by itself
 
 
 class PrimaryChanged(HaopError):

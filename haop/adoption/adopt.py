@@ -23,14 +23,14 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding
-from haop.model.hint import Hint
+from haop.model.hint import Hint, commands_of
 from haop.model.service import State
 from haop.operations import placement, render, status, up
 from haop.operations.init import write_project
 from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, load, locks, replacement
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
-from haop.runtimes.compose.preflight import check_settings
+from haop.runtimes.compose.preflight import PullFailed, check_settings
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import NO_PROGRESS, Progress
@@ -225,7 +225,10 @@ def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
     except NotPlaced:
         raise
     except HaopError as error:
-        raise _RehearsalFailed(error.message, hint=None if "haop" in (error.hint or "") else error.hint) from error
+        # The project is removed next, so it is no use to run a command in it, or to correct what was refused.
+        is_refused = isinstance(error, Refused) and not isinstance(error, PullFailed)
+        hint = None if is_refused or commands_of(error.hint) else error.hint
+        raise _RehearsalFailed(error.message, hint=hint) from error
 
 
 def _abandon(folder: Path, state: Record) -> None:
@@ -386,11 +389,10 @@ def _resumable(folder: Path, state: Record) -> Iterator[None]:
     except (_RehearsalFailed, _Undone, NotPlaced):
         raise
     except HaopError as error:
-        resume = f"run it again to resume: {state.command(folder)}"
-        hint = (
-            Hint(f"{error.hint}; then {resume}", includes=[error.hint])
-            if error.hint and "haop adopt" not in error.hint
-            else error.hint or resume
-        )
+        hint = "run it again to resume: " + state.command(folder)
+        if error.hint and "adopt" in commands_of(error.hint):
+            hint = error.hint
+        elif error.hint:
+            hint = error.hint + "; then " + hint
         kind = HaopError if isinstance(error, Refused) else type(error)
-        raise kind(error.message, hint=resume if hint == "run haop adopt again" else hint) from error
+        raise kind(error.message, hint=hint) from error

@@ -116,7 +116,7 @@ def _run_init_scripts(stack: Path, service: OldContainer) -> None:
         with connect_client() as docker:
             docker.run_shell(service, _RUN_SCRIPTS, variables)
     except HaopError as error:
-        reason = error.message.partition(": ")[2]
+        reason = error.reason
         raise HaopError(
             f"an init script failed: {reason}", hint=Hint("correct it, then: haop adopt --afresh", "adopt")
         ) from error

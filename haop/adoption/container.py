@@ -310,11 +310,7 @@ class OldContainerClient:
             )
         code, output = self._in_volume(_MOVE, image, taken, {"CLUSTER": cluster})
         if code:
-            hint = (
-                Hint(f"docker start {container}, then run haop adopt again", "adopt")
-                if code == 3
-                else Hint("run haop adopt again", "adopt")
-            )
+            hint = Hint(f"docker start {container}, then run haop adopt again", "adopt") if code == 3 else None
             raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
 
     def require_no_server(self, taken: AdoptedVolume) -> None:
@@ -389,7 +385,8 @@ class OldContainerClient:
             )
         if done.code:
             last = done.err.strip().splitlines()[-2:]
-            raise HaopError(f"the database does not answer: {' / '.join(last) or f'exit code {done.code}'}")
+            output = " / ".join(last) or f"exit code {done.code}"
+            raise HaopError(f"the database does not answer: {output}", output=output)
         return done.out
 
     def _from_files(self, container: str, environment: Mapping[str, str]) -> dict[str, str]:

@@ -2,17 +2,14 @@
 
 # ruff: noqa: PLC0415
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
-from itertools import chain
 from pathlib import Path
 
-from haop.cluster import Cluster, access, adopted_volume
+from haop.cluster import Cluster, adopted_volume
 from haop.cluster.feature import Feature
 from haop.errors import NoPrimary
 from haop.model.finding import Finding
-from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -29,7 +26,9 @@ class AdoptionFeature(Feature):
         state = Record.read(cluster.project.root)
         if not (state and state.override):
             return False
-        return renamed.follow(cluster, state, progress) or passwords.add_own_superuser(cluster, state)
+        if renamed.follow(cluster, state, progress):
+            return True
+        return passwords.add_own_superuser(cluster, state)
 
     def before_replacement(self, cluster: Cluster) -> None:
         """Only the present data can show which of the application's variables is its password."""
@@ -67,48 +66,24 @@ class AdoptionFeature(Feature):
 
         passwords.set_new(cluster)
 
-    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
-        spec = cluster.project.spec
-        if not (spec.application.shares_machine or spec.application.volumes):
-            return ()
+    def find_passwords(self, cluster: Cluster) -> bool:
+        """The application may have given its role a new password."""
+        if not cluster.project.spec.application.shares_machine:
+            return False
+        from haop.adoption import passwords
+
+        passwords.follow(cluster, may_set=False)
+        return True
+
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        application = cluster.project.spec.application
+        if not (application.shares_machine or application.volumes):
+            return
         from haop.adoption import findings
 
-        return chain(
-            findings.of_endpoint_keys(cluster),
-            findings.findings(cluster, status) if spec.application.shares_machine else (),
-        )
-
-    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-        """The application may have a new password of its own; a service without haop's lines has a finding."""
-        codes = {finding.code for finding in findings}
-        if "no-primary" in codes and cluster.project.spec.application.volumes:
-            from haop.adoption.findings import without_volume
-
-            if elsewhere := without_volume(cluster, status):
-                rest = (each for each in findings if each.code not in {"no-primary", "data-kept"})
-                return [elsewhere, *(replace(each, hint=None) for each in rest)]
-        if "service-replaced" in codes:
-            findings = [each for each in findings if (each.code, each.node) != ("addon-down", "endpoint")]
-        if cause := next((each for each in findings if each.code in {"files-put-back", "service-replaced"}), None):
-            others = (each for each in findings if each is not cause)  # until it is removed, nothing else helps
-            findings = [
-                cause,
-                *(replace(each, hint=None) if "haop up" in (each.hint or "") else each for each in others),
-            ]
-        if (
-            cluster.project.spec.application.hosts_endpoint and cluster.project.spec.application.service
-        ):  # over hosts haop neither sets that password nor looks for it
-            hint = Hint(
-                "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up",
-                "up",
-            )
-            return [replace(each, hint=hint) if each.code == "application-refused" else each for each in findings]
-        if cluster.project.spec.application.shares_machine and "application-refused" in codes:
-            from haop.adoption import passwords
-
-            passwords.follow(cluster, may_set=False)
-            return [*(each for each in findings if each.code not in access.CODES), *access.findings(cluster, status)]
-        return findings
+        yield from findings.of_endpoint_keys(cluster)
+        if application.shares_machine:
+            yield from findings.findings(cluster, status)
 
 
 FEATURE = AdoptionFeature()

@@ -14,8 +14,7 @@ from typing import Any
 from haop.adoption import hand_over, override, placeholder, renamed
 from haop.adoption.container import connect_client
 from haop.adoption.record import Override, Record
-from haop.cluster import Cluster
-from haop.docker import volumes
+from haop.cluster import Cluster, adopted_volume
 from haop.docker.containers import GUEST
 from haop.docker.registry import tag_of
 from haop.endpoint.config import PrimaryEndpoint
@@ -55,25 +54,13 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     with connect_client() as docker:
         yield from _replaced(state.override, docker.of_service(state.override))
-    if (at := placeholder.deleted_at(cluster, state)) and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN:
+    at = placeholder.deleted_at(cluster, state)
+    if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):
         advice = "for an empty one: haop adopt --afresh"
         yield _note(
             code="data-kept", message=f"docker compose down --volumes has deleted no data of the database; {advice}"
         )
     yield from _other_image(cluster, state, state.override)
-
-
-def without_volume(cluster: Cluster, status: ClusterStatus) -> Finding | None:
-    """Why there is no primary in a folder that was copied to another machine, where `haop up` would refuse."""
-    spec = cluster.project.spec
-    if spec.hosts or any(node.service.state is not State.ABSENT for node in status.nodes):
-        return None
-    for node, volume in spec.application.volumes.items():
-        if not volumes.exists(cluster.runtime.containers(node).client, volume):
-            message = f"no node answers: the adopted volume {volume} is not on this machine"
-            hint = volumes.hint_without_volume(node)
-            return Finding(code="no-primary", severity=Severity.ERROR, message=message, hint=hint)
-    return None
 
 
 def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:

@@ -16,6 +16,7 @@ from haop.cluster import Cluster
 from haop.docker.containers import GUEST
 from haop.endpoint import rehearsal
 from haop.errors import HaopError, Refused
+from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.project import CONFIG, Project, claims, load, moved
 from haop.project.record_file import RecordFile
@@ -46,8 +47,8 @@ def require_lines(project: Project) -> None:
         return
     lines = lines_of(project)
     if not (lines and override.is_written(lines)):
-        command = "haop join" if project.spec.hosts else f"haop adopt {service}"
-        hint = f"in the folder of the Compose file: {command}"
+        command = "haop join" if project.spec.hosts else Hint(f"haop adopt {service}", "adopt")
+        hint = Hint(f"in the folder of the Compose file: {command}", includes=[command])
         raise Refused(f"haop does not find its lines for the service {service}", hint=hint)
 
 

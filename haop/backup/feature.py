@@ -18,7 +18,7 @@ from haop.errors import HaopError
 from haop.model.config.sections import layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint, only_up
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
@@ -81,15 +81,6 @@ class BackupFeature(Feature):
         if not cluster.project.spec.application.volumes:  # that volume stays
             forget_staged_copy(cluster)
 
-    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-        """Services that wait for the last steps after replaced data have nothing to say in their logs."""
-        replaced = replacement.pending(cluster.project)
-        if not (replaced and Task.ARCHIVE in replaced.tasks):
-            return findings
-        hint = failure.hint if (failure := replaced.failures.get(Task.ARCHIVE)) else only_up()
-        late = {*self.late_sidecars, *archives(cluster.project.spec.sidecars)}
-        return [replace(each, hint=hint) if each.node in late and each.hint else each for each in findings]
-
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         from haop.backup import commands  # noqa: PLC0415 - see above
 
@@ -118,8 +109,7 @@ def _of_service(spec: ClusterSpec, name: str, finding: Finding) -> Finding:
     """With two repositories, say which one."""
     if finding.node != Archive.name or len(archives(spec.sidecars)) == 1:
         return finding
-    hint = finding.hint and finding.hint.replace("--node backup", f"--node {name}")
-    return replace(finding, node=name, message=f"on {spec.host_of(name)}: {finding.message}", hint=hint)
+    return replace(finding, node=name, message=f"on {spec.host_of(name)}: {finding.message}")
 
 
 def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archive) -> Iterator[Finding]:
@@ -151,7 +141,9 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
             hint="haop logs",
         )
         raise  # the other findings of backups are unknown, not over
-    yield from assess(found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times))
+    yield from assess(
+        found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times), service=name
+    )
 
 
 FEATURE = BackupFeature()
@@ -182,7 +174,9 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
     return False
 
 
-def assess(found: "Health", now: datetime, *, has_primary: bool, scheduled: bool) -> Iterator[Finding]:
+def assess(
+    found: "Health", now: datetime, *, has_primary: bool, scheduled: bool, service: str = Archive.name
+) -> Iterator[Finding]:
     """The findings for the status that the backup service reports. Pure."""
     yield from _second_writers(found, now)
     if not found.restorable:
@@ -216,7 +210,7 @@ def assess(found: "Health", now: datetime, *, has_primary: bool, scheduled: bool
             severity=Severity.INFO,
             node=Archive.name,
             message=f"the newest backup is {elapsed(found.newest, now)} old, although one is scheduled every day",
-            hint="see why: haop logs --node backup; take one: haop backup",
+            hint=f"see why: haop logs --node {service}; take one: haop backup",
         )
     # Either can fail alone: WAL may be copied while backups are not.
     late = any(
@@ -249,7 +243,7 @@ def assess(found: "Health", now: datetime, *, has_primary: bool, scheduled: bool
             severity=Severity.ERROR,
             node=Archive.name,
             message=f"no WAL has arrived in the archive for {elapsed(found.current, now)}: newer writes have no backup",
-            hint="see why: haop logs --node backup",
+            hint=f"see why: haop logs --node {service}",
         )
     if found.free_share is not None and found.free_share < _MIN_FREE_SHARE:
         yield Finding(

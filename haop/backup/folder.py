@@ -103,7 +103,7 @@ def check_new(base: Path, name: str, project: Path) -> Path:
     if folder == project or folder in project.parents or project in folder.parents:
         raise Refused(f"--backup: {folder} shares a folder with the project", hint="choose one elsewhere")
     if folder.is_dir() and has_backups(folder):
-        hint = Hint(
+        hint: str = Hint(
             "choose an empty one; to restore them, name it under [backup] in haop.toml: haop up --from-backup", "up"
         )
         raise Refused(f"--backup: {folder} has the backups of another cluster, or cannot be read", hint=hint)

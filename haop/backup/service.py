@@ -22,6 +22,10 @@ _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the las
 _SCRIPT = "backup.sh"
 
 
+class NotAtTarget(HaopError):
+    """A table, schema or database did not exist at the target of the recovery."""
+
+
 @dataclass(frozen=True, slots=True)
 class BackupService:
     """The service that owns a cluster's repository."""
@@ -181,10 +185,11 @@ def concise_errors() -> Iterator[None]:
     try:
         yield
     except HaopError as error:
-        *before, reason = _REASON.split(error.message)
+        *before, reason = _REASON.split(error.reason)
         if not before:
             raise
-        raise HaopError(reason, hint=error.hint) from error
+        kind = NotAtTarget if "there was no " in reason else HaopError  # psql does not pass the SQLSTATE on
+        raise kind(reason, hint=error.hint) from error
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from haop.backup import table_import, table_manifest
 from haop.backup.recovery import Recovery
+from haop.backup.service import NotAtTarget
 from haop.backup.table_import import Loader
 from haop.backup.table_manifest import RELATIONS, Argument, Item, Manifest, Names, TableDump
 from haop.cluster import Cluster
@@ -142,8 +143,8 @@ def _advising_an_earlier_time() -> Iterator[None]:
     """Only the recovered copy can tell that a table, schema or database did not exist at the target."""
     try:
         yield
-    except HaopError as error:
-        if error.hint or "there was no " not in error.message:
+    except NotAtTarget as error:
+        if error.hint:
             raise
         hint = "check the name; if it was dropped before that time, choose an earlier one: haop backup list"
         raise HaopError(error.message, hint=hint) from error

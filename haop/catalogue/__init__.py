@@ -12,7 +12,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Literal
 
-from haop.model.finding import Severity
+from haop.model.finding import Finding, Severity
+from haop.model.hint import Command
 
 Needs = Literal["nothing", "status", "nodes", "roles", "primary", "replication"]
 
@@ -24,6 +25,17 @@ class AlertRule:
     name: str
     node: str = ".*"
     severity: str = ".*"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Effect:
+    """The findings with this code; with `node`, only those of that node."""
+
+    code: str
+    node: str | None = None
+
+    def matches(self, finding: Finding) -> bool:
+        return finding.code == self.code and self.node in {None, finding.node}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +54,11 @@ class Entry:
     # Whether the application's writes fail although there is a primary; "on-primary": unless it names a standby.
     stops_writes: Literal["always", "on-primary"] | None = None
     blocks_switchover: bool | None = None  # None: if it names a node
-    hides_others: bool = False  # its node or service cannot be examined, so other findings vanish without a recovery
+    # What it does to other findings; see inhibition.py.
+    hides: Sequence[Effect] = ()  # they are not reported: it must be as severe as they are, and raise an alert
+    remedies: Sequence[str] = ()  # findings with these codes get its hint
+    prevents: Sequence[Command] = ()  # they cannot help while it lasts, so hints that name them are left out
+    unobservable: bool = False  # its node or service cannot be examined, so other findings vanish without a recovery
     worsens_to: Sequence[str] = ()  # if one of these takes its place, the problem has not ended
     covered_by: Sequence[str] = ()  # as an info it only repeats one of these
     # For a finding of `haop status` as a check of `haop doctor`: what must answer, and the only runtime that has it.
@@ -99,12 +115,21 @@ def _entries(name: str) -> Mapping[str, Entry]:
     return {code: _entry(code, **values) for code, values in _read(name).items()}
 
 
-def _entry(code: str, *, reason: str, severities: list[str], alerts: Sequence[Any] = (), **values: Any) -> Entry:
+def _entry(
+    code: str,
+    *,
+    reason: str,
+    severities: list[str],
+    alerts: Sequence[Any] = (),
+    hides: Sequence[Any] = (),
+    **values: Any,
+) -> Entry:
     return Entry(
         code=code,
         reason=" ".join(reason.split()),
         severities=[Severity(each) for each in severities],
         alerts=[AlertRule(**each) for each in alerts],
+        hides=[Effect(**each) for each in hides],
         **values,
     )
 

@@ -64,9 +64,14 @@ def _findings(chapter: str, entries: Mapping[str, catalogue.Entry]) -> Iterator[
     for entry in entries.values():
         severity = "" if entry.meaning.startswith("**") else f"**{entry.severities[0]}.** "
         items = {"Why it matters": entry.reason, "haop did": entry.action, "Do": entry.remedy, "Alert": _alerts(entry)}
+        items["Reported instead of"] = ", ".join(map(_effect, entry.hides))
         bullets = "\n".join(f"- {name}: {' '.join(text.split())}" for name, text in items.items() if text)
         parts = (f"{severity}{entry.meaning}", bullets, entry.notes)
         yield Explanation(entry.code, chapter, FINDINGS_PAGE, "\n\n".join(part.strip() for part in parts if part))
+
+
+def _effect(effect: catalogue.Effect) -> str:
+    return f"`{effect.code}` for {effect.node}" if effect.node else f"`{effect.code}`"
 
 
 def _alerts(entry: catalogue.Entry) -> str:

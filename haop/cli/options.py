@@ -1,7 +1,6 @@
 """Shared by the commands: options, and opening the project."""
 
 import os
-import re
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
@@ -9,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 from typer.models import ArgumentInfo, OptionInfo
 
-from haop.errors import BadConfiguration, HaopError, Refused
+from haop.errors import BadConfiguration, HaopError, Refused, SettingsRejected
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
@@ -111,10 +110,10 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
         from haop.model.config.reading import stray_key_hint
         from haop.project import CONFIG, unfinished
 
-        if unknown := re.search(r'unrecognized configuration parameter "(\w+)"', error.message):
-            error.hint = stray_key_hint(project.root / CONFIG, key=unknown[1]) or error.hint
+        if isinstance(error, SettingsRejected) and error.unknown_parameter:
+            error.hint = stray_key_hint(project.root / CONFIG, key=error.unknown_parameter) or error.hint
         with suppress(OSError):
-            error.hint = unfinished.leading_out(project)(error.hint)
+            error.hint = unfinished.leading_out(project, error.hint)
 
 
 def load_project(ctx: typer.Context, *, as_root: bool = False, applied: bool = False) -> "Project":

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from haop.cluster import Cluster
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
@@ -21,6 +22,17 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         yield from _role_findings(cluster, primary.name)
 
 
+def refusal_hint(spec: ClusterSpec) -> str:
+    """What to do if the primary refuses the application's role."""
+    if spec.application.hosts_endpoint and spec.application.service:  # haop neither sets nor looks for its password
+        return Hint(
+            "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up", "up"
+        )
+    return Hint(
+        "apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser", "up"
+    )
+
+
 def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
     spec = cluster.project.spec
     try:
@@ -30,10 +42,7 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
             code="application-refused",
             severity=Severity.ERROR,
             message=f"{spec.owner} cannot connect to {spec.database} on the primary {primary}: {error.message}",
-            hint=Hint(
-                "apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser",
-                "up",
-            ),
+            hint=refusal_hint(spec),
         )
         return
     if read_only:

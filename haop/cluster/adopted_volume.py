@@ -6,8 +6,9 @@ from dataclasses import replace
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.spec import node_image
+from haop.model.finding import Finding, Severity
 from haop.model.service import State
-from haop.model.status import put_back_error
+from haop.model.status import ClusterStatus, put_back_error
 from haop.system.tolerance import tolerated
 
 _COUNT_STOP = '[ ! -e "$0" ] || sh "$0" stop'  # a node of an earlier release lacks the script
@@ -23,7 +24,22 @@ def run(cluster: Cluster, node: str, *arguments: str) -> str:
         with closing(cluster.runtime.run_isolated(service, arguments, lambda _: None, node=node)) as output:
             return b"".join(output).decode(errors="replace").strip()
     except HaopError as error:
-        raise HaopError(f"in the volume of {node}: {error.message.partition(': ')[2] or error.message}") from error
+        raise HaopError(f"in the volume of {node}: {error.reason}") from error
+
+
+def missing(cluster: Cluster, status: ClusterStatus) -> Finding | None:
+    """Why there is no primary in a folder that was copied to another machine, where `haop up` would refuse."""
+    spec = cluster.project.spec
+    if spec.hosts or any(node.service.state is not State.ABSENT for node in status.nodes):
+        return None
+    for node, volume in spec.application.volumes.items():
+        from haop.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        if not volumes.exists(cluster.runtime.containers(node).client, volume):
+            message = f"no node answers: the adopted volume {volume} is not on this machine"
+            hint = volumes.hint_without_volume(node)
+            return Finding(code="no-primary", severity=Severity.ERROR, message=message, hint=hint)
+    return None
 
 
 def create_missing(cluster: Cluster, *others: str) -> None:

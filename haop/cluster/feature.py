@@ -77,9 +77,9 @@ class Feature:
         """Findings for `haop status`."""
         return ()
 
-    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-        """All findings of `haop status`, without those that the feature knows to be wrong."""
-        return findings
+    def find_passwords(self, cluster: Cluster) -> bool:
+        """The primary refuses the application's role in `haop status`. True: the login is worth another try."""
+        return False
 
     def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterable[Finding]:
         """What the new primary will not have, for the plan of a switchover. Changes nothing, and refuses nothing."""

@@ -51,7 +51,7 @@ def _without_env_values() -> Iterator[None]:
     try:
         yield
     except CommandFailed as error:
-        if found := _UNREADABLE.search(error.message):
+        if found := _UNREADABLE.search(error.output):
             message = f"Docker Compose cannot read {found[1]}: {found[2] or 'invalid syntax'}"
             raise BadConfiguration(message, hint="each line needs the form KEY=value, and each quote its end") from None
         raise
@@ -159,9 +159,12 @@ def _with_cause(report: Callable[[str], None]) -> Iterator[Callable[[str], None]
     try:
         yield note
     except CommandFailed as error:
-        program, _, end = _COLOUR.sub("", error.message).partition(": ")
+        end = _COLOUR.sub("", error.output)
         cause = " / ".join(line for line in dict.fromkeys(printed) if line not in end)
-        raise CommandFailed(f"{program}: {cause} / {shortened(end, 300)}" if cause else error.message) from error
+        if not cause:
+            raise
+        output = f"{cause} / {shortened(end, 300)}"
+        raise CommandFailed(f"docker failed with exit code {error.returncode}: {output}", output=output) from error
 
 
 def check_version() -> None:

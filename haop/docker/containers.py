@@ -349,7 +349,7 @@ class Containers:
             done = run_inside(self.client, self.id(service), argv, user=user)
         if done.code:
             output = f"{done.out}\n{done.err}".strip()
-            raise HaopError(f"{argv[0]} in {service} failed with exit code {done.code}: {output}")
+            raise HaopError(f"{argv[0]} in {service} failed with exit code {done.code}: {output}", output=output)
         return done.out
 
     def failure_output(self, image: str, argv: list[str], path: PurePosixPath, text: str) -> str | None:

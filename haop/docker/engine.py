@@ -23,7 +23,7 @@ from docker.utils import kwargs_from_env
 from requests import Response
 from urllib3.exceptions import ReadTimeoutError
 
-from haop.docker import clients
+from haop.docker import clients, port_errors
 from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
 from haop.model.hint import only_up
 from haop.system.clock import SYSTEM_CLOCK, Clock
@@ -113,17 +113,20 @@ def translate_errors(what: str) -> Iterator[None]:
         yield
         _LOG.debug("docker: %s  %.3f s", what, time.monotonic() - started)
     except NotFound as error:
-        raise HaopError(f"cannot {what}: {_message(error)}", hint=only_up("create what is missing")) from error
+        raise HaopError(
+            f"cannot {what}: {_message(error)}", hint=only_up("create what is missing"), output=_message(error)
+        ) from error
     except (requests.ConnectionError, requests.Timeout, ReadTimeoutError) as error:
         raise HostUnreachable(
             f"cannot {what}: Docker does not answer any more", hint="check Docker: docker info"
         ) from error
     except (DockerException, requests.RequestException) as error:
-        is_full = "no space left on device" in _message(error)
-        hint = (
-            "make room on Docker's disk; see what uses it: docker system df" if is_full else "check Docker: docker info"
-        )
-        raise HaopError(f"cannot {what}: {_message(error)}", hint=hint) from error
+        answer = _message(error)
+        hint = "check Docker: docker info"
+        if "no space left on device" in answer:
+            hint = "make room on Docker's disk; see what uses it: docker system df"
+        kind = port_errors.classify(answer) or HaopError
+        raise kind(f"cannot {what}: {answer}", hint=hint, output=answer) from error
 
 
 def with_retries(call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:

@@ -178,7 +178,8 @@ def run_isolated(
         finally:
             client.remove_container(container_id, force=True, v=True)
     if code:
-        raise HaopError(f"{argv[0]} in a container failed with exit code {code}: {' / '.join(lines)}")
+        last_lines = " / ".join(lines)
+        raise HaopError(f"{argv[0]} in a container failed with exit code {code}: {last_lines}", output=last_lines)
 
 
 def _remove_leftover(containers: Containers, name: str, purpose: str) -> None:

@@ -21,6 +21,7 @@ from haop.model.status import ClusterStatus, NodeStatus, Unreachable
 from haop.operations import status
 from haop.pooler import feature as pooler
 from haop.postgres import binaries, examine
+from haop.postgres.connection import REJECTED
 from haop.project import ENV, Project
 from haop.runtimes.local import preflight
 from haop.unreplicated.findings import for_doctor
@@ -162,9 +163,11 @@ def _in_parallel(nodes: tuple[NodeStatus, ...], fetch: Callable[[NodeStatus], T]
 
 def _server(cluster: Cluster, node: NodeStatus) -> ServerFacts | Gap:
     if isinstance(node, Unreachable):
-        return Gap(f"{node.name}: {node.reason}")
+        return Gap(f"{node.name}: {node.reason}", is_password_rejected=node.reason == REJECTED)
     server = _attempt(lambda: examine.server(node.endpoint, cluster.accounts.admin, cluster.project.spec.database))
-    return Gap(f"{node.name}: {server.why}", failed=True) if isinstance(server, Gap) else server
+    if isinstance(server, Gap):
+        return Gap(f"{node.name}: {server.why}", failed=True, is_password_rejected=server.why == REJECTED)
+    return server
 
 
 def _is_stopped(node: NodeStatus) -> bool:

@@ -10,6 +10,7 @@ from haop.doctor.facts import ALERT, FOLLOWER, Facts
 from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import NOT_EXAMINED, Gap, Severity
+from haop.model.hint import Hint, commands_of
 
 Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
 
@@ -48,14 +49,20 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         if obstacle := next(_unobserved(facts), None) or next(obstacles, None):
             return Answer(key=key, question=question, is_protected=False, why=obstacle[0], next_step=obstacle[1])
         at = max((at for name, at in facts.protection.proofs.items() if name in drills), default=None)
-        is_production = facts.spec.environment == "production" and drill.startswith("haop drill")
+        is_production = facts.spec.environment == "production" and "drill" in commands_of(drill)
         step = None if at else drill + (" --allow-production" if is_production else "")
         return Answer(key=key, question=question, is_protected=True, why=how, next_step=step, proved_at=at)
 
     lost = "survives a lost machine"
-    message = answer("message", "sends a message", _messages(facts), (ALERT,), "haop drill alert standby-not-streaming")
+    message = answer(
+        "message",
+        "sends a message",
+        _messages(facts),
+        (ALERT,),
+        Hint("haop drill alert standby-not-streaming", "drill"),
+    )
     if (own := facts.protection.relation) and not own.is_ended:
-        reboot = ("power-cut",), "haop drill run power-cut"
+        reboot = ("power-cut",), Hint("haop drill run power-cut", "drill")
         where = "" if facts.spec.follows else f"on {own.peer}: "
         how = f"all but its last commits, after haop promote on {'this machine' if facts.spec.follows else own.peer}"
         machine = answer("lost_machine", lost, _follower(facts), (FOLLOWER,), "", how=how)
@@ -64,16 +71,28 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         if facts.spec.follows:  # the other machine answers the other questions
             return machine, replace(message, next_step="haop notify test") if message.is_protected else message
     elif _is_spread(facts):
-        reboot = ("host-down",), "haop drill run host-down"
+        reboot = ("host-down",), Hint("haop drill run host-down", "drill")
         machine = answer("lost_machine", lost, _other_host(facts), *reboot)
     else:
-        reboot = ("power-cut",), "haop drill run power-cut"
+        reboot = ("power-cut",), Hint("haop drill run power-cut", "drill")
         how = "its data, in the offsite store; the service is down until haop up --from-backup"
         machine = answer("lost_machine", lost, _offsite(facts), (), "haop copy ../rehearsal --offsite", how=how)
     return (
-        answer("crashed_server", "survives a crashed server", _failover(facts), _KILLS, "haop drill failover"),
+        answer(
+            "crashed_server",
+            "survives a crashed server",
+            _failover(facts),
+            _KILLS,
+            Hint("haop drill failover", "drill"),
+        ),
         answer("reboot", "survives a reboot", _boot(facts), *reboot),
-        answer("dropped_table", "survives a dropped table", _backups(facts), ("restore",), "haop drill restore"),
+        answer(
+            "dropped_table",
+            "survives a dropped table",
+            _backups(facts),
+            ("restore",),
+            Hint("haop drill restore", "drill"),
+        ),
         machine,
         message,
     )

@@ -23,6 +23,7 @@ from haop.endpoint import running
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import Refused
 from haop.model.config.endpoint import LOOPBACK
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, open_connection, reason
@@ -77,7 +78,8 @@ def choose(cluster: Cluster, wanted: str | None, target: str, *, loses_host: boo
         return DIRECT
     if not spec.endpoint:
         raise Refused(
-            "this cluster has no endpoint", hint="omit --route; or add [endpoint] to haop.toml, then: haop up"
+            "this cluster has no endpoint",
+            hint=Hint("omit --route; or add [endpoint] to haop.toml, then: haop up", "up"),
         )
     raise Refused("the endpoint cannot be reached from this machine", hint="haop status; or use --route direct")
 

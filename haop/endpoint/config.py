@@ -209,7 +209,7 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
         return Endpoint(REPLICA_NAME if read else endpoint.service or PRIMARY_NAME, INNER_PORT)
     if port := endpoint.replica_port if read else endpoint.port:
         return Endpoint(endpoint.client_address, port)
-    hint = Hint(f"set {'replica_port' if read else 'port'} under [endpoint] in haop.toml, then: haop up", "up")
+    hint: str = Hint(f"set {'replica_port' if read else 'port'} under [endpoint] in haop.toml, then: haop up", "up")
     if endpoint.service and not read:
         hint = f"publish a port of {endpoint.service} in your Compose file, and set it under [endpoint] in haop.toml"
     other = "; for containers: --from network" if spec.deployment.has_service_network else ""

@@ -92,7 +92,7 @@ def problem(endpoint: Running) -> str | None:
     try:
         in_recovery = endpoint.run("check")
     except HaopError as error:
-        return one_line(error.message.rpartition("failed: ")[2])
+        return one_line(error.reason.rpartition("failed: ")[2])  # without the preamble of psql
     return "it leads to a standby" if in_recovery.strip() != "f" else None
 
 

@@ -88,15 +88,6 @@ class FollowFeature(Feature):
 
             yield from (each for each in of_adoption(cluster, status) if each.code != "clients-outdated")
 
-    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-        """What does not run on a machine that takes no writes is no problem."""
-        spec = cluster.project.spec
-        if relation.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
-            idle = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.application.sidecars}
-            others = (each for each in findings if each.code != "no-primary")
-            return [each for each in others if each.node not in idle or each.code == "fence-broken"]
-        return [each for each in findings if not (spec.follows and each.node in spec.application.sidecars)]
-
     @contextmanager
     def around_planned_stop(
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool

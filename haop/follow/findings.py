@@ -151,10 +151,8 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
 
 
 def _no_primary(own: Relation, source: Report) -> Iterator[Finding]:
-    message, hint = (
-        f"{own.peer} has no primary",
-        Hint(f"repair it there: haop up; if that fails, here: {ACCEPT_LOSS}", "up"),
-    )
+    message = f"{own.peer} has no primary"
+    hint: str = Hint(f"repair it there: haop up; if that fails, here: {ACCEPT_LOSS}", "up")
     if source.stage is Stage.YIELDED:
         message, hint = f"{own.peer} has stopped for a hand-over that is not complete", "complete it: haop promote"
     yield Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint)

@@ -111,8 +111,7 @@ class Remote:
             is_no_project = re.match(r"no haop\.toml in|folder .* does not exist", document["error"])
             hint = "correct the folder in the URL" if is_no_project else f"on {self.host}: {document['hint']}"
             return kind(f"{self.host}: {document['error']}", hint=hint if is_no_project or document["hint"] else None)
-        reason = error.message.partition(": ")[2]
-        if "exit code 127" in error.message:
+        if error.returncode == 127:  # the shell's code for an unknown command
             return Refused(f"{self.login} has no command haop", hint="put it on the PATH of that user's login")
         hint = f"this must work without a question: {self._destination.to_type('true')}"
-        return HostUnreachable(f"ssh to {self.host} has failed: {reason}", hint=hint)
+        return HostUnreachable(f"ssh to {self.host} has failed: {error.reason}", hint=hint)

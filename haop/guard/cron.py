@@ -130,7 +130,7 @@ def _read() -> list[str]:
         text = run(("crontab", "-l")).stdout
     except CommandFailed as error:
         # crontab has one exit code for all failures. The second text is that of BusyBox.
-        if "no crontab for" in str(error) or ("can't open" in str(error) and "No such file" in str(error)):
+        if "no crontab for" in error.output or ("can't open" in error.output and "No such file" in error.output):
             return []
         raise
     if "\N{REPLACEMENT CHARACTER}" in text:

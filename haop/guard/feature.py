@@ -63,18 +63,6 @@ class GuardFeature(Feature):
     def warnings(self, cluster: Cluster) -> Iterator[Finding]:
         return _not_a_service(cluster)
 
-    def revise(self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-        """Say so if there is no primary because of a command, or because somebody has stopped the nodes."""
-        if held := next((each for each in findings if each.code == "guard-held"), None):  # `haop up` would be refused
-            return [replace(each, hint=held.hint) if each.code == "no-primary" else each for each in findings]
-        pause = guard_hold.paused(cluster.project)
-        if any(status.reachable) or not (pause and pause.why in {guard_hold.DOWN, guard_hold.STOPPED}):
-            return findings
-        why = f"the cluster was stopped on purpose, with {pause.why}"
-        return [
-            replace(each, message=f"{each.message}: {why}") if each.code == "no-primary" else each for each in findings
-        ]
-
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Findings about automatic failover, if haop.toml enables the guard."""
         if not cluster.guarded:

@@ -33,7 +33,7 @@ def obstacle(cluster: Cluster, progress: Progress | None) -> str | None:
                 build(image["image"], config.image_folder(), image["arguments"], report)
             except CommandFailed as error:
                 report("failed")
-                return f"its image cannot be built: {error.message.partition(': ')[2]}"
+                return f"its image cannot be built: {error.reason}"
     return None
 
 

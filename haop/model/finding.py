@@ -32,6 +32,7 @@ class Gap:
 
     why: str
     failed: bool = False  # the attempt ended in an error; else there is nothing to examine, as on a stopped node
+    is_password_rejected: bool = False
 
 
 def not_examined(part: str, why: str) -> Finding:

@@ -311,6 +311,7 @@ def _unreachable(node: Unreachable) -> Finding:
             message=refusal(node),
             hint=remedy(node),
         )
+    hint: str
     match node.service:
         case service if service.needs_rebuild:
             hint = Hint(f"pg_rewind cannot repair its data; clone it again: haop rebuild {node.name}", "rebuild")
@@ -508,7 +509,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             log = (
                 f"haop logs --node {name}" if spec.sidecars[name].logs_as_node else f"docker logs {spec.name}-{name}-1"
             )
-            hint = Hint(f"see why it stopped: {log}; start it: haop up", "up")
+            hint: str = Hint(f"see why it stopped: {log}; start it: haop up", "up")
             if service.state is State.UNKNOWN:
                 hint = SILENT_HOST
             elif guest := spec.sidecars[name].guest_of:

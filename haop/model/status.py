@@ -67,6 +67,11 @@ class Unreachable:
         """Whether the server is running but refuses haop (no free connection, wrong password): it has not failed."""
         return self.kind is NoAnswer.DENIED
 
+    @property
+    def lacks_hba_rule(self) -> bool:
+        """By the server's words, since its SQLSTATE is also that of other refusals. Only hints depend on it."""
+        return "pg_hba.conf" in self.reason
+
 
 NodeStatus: TypeAlias = Reachable | Unreachable
 
@@ -293,7 +298,7 @@ def remedy(node: Unreachable) -> str:
             f"close sessions, or raise max_connections in haop.toml; haop restart {node.name} closes all sessions",
             "restart",
         )
-    if "pg_hba.conf" in node.reason:  # its SQLSTATE is also that of other refusals; only this hint depends on the text
+    if node.lacks_hba_rule:
         return Hint(
             "admit this machine: haop up; over several hosts, if it stays, add that address to [patroni] allow", "up"
         )

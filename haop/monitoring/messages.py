@@ -39,6 +39,7 @@ class _Text(NamedTuple):
     remedy: str
     alert: str | None = None
     may_lose: bool = False
+    needs_nothing: bool = False  # its remedy is true only while the application can write
 
 
 class Writes(NamedTuple):
@@ -52,7 +53,12 @@ class Writes(NamedTuple):
 _PROMOTED = "{node} is the primary now"
 _EVENTS = {
     ("guard failover", "done"): _Text(
-        _PROMOTED, "warning", f"{_NOTHING}: the guard rejoins the old primary", FAILOVER.name, may_lose=True
+        _PROMOTED,
+        "warning",
+        f"{_NOTHING}: the guard rejoins the old primary",
+        FAILOVER.name,
+        may_lose=True,
+        needs_nothing=True,
     ),
     ("failover", "done"): _Text(
         _PROMOTED,
@@ -64,7 +70,7 @@ _EVENTS = {
     FAILED_FAILOVER: _Text(
         "no standby could replace {node}", "failure", "the guard tries again; if writes still fail: haop status"
     ),
-    ("guard repaired", "done"): _Text("{node} follows the primary again", "success", _NOTHING),
+    ("guard repaired", "done"): _Text("{node} follows the primary again", "success", _NOTHING, needs_nothing=True),
     ("guard reinstate", "done"): _Text("{node} is the primary again", "warning", "haop status", may_lose=True),
     ("guard late start", "done"): _Text(
         "the guard started late", "warning", "if this was a reboot, start the guard at boot: haop guard install"
@@ -79,7 +85,9 @@ _EVENTS = {
         "run the application here; then: haop status",
         may_lose=True,
     ),
-    (TEST_ACTION, "done"): _Text("a test", "info", f"{_NOTHING}: alerts reach this address", TEST.name),
+    (TEST_ACTION, "done"): _Text(
+        "a test", "info", f"{_NOTHING}: alerts reach this address", TEST.name, needs_nothing=True
+    ),
 }
 
 
@@ -102,7 +110,7 @@ def of_event(cluster: str, event: Event, seen: Observation) -> Message:
         "Why": event.detail,
         "Writes": writes.text,
         "Lost": event.loss or _loss(seen, unknown if text.may_lose else None),
-        "Do": writes.remedy if writes.remedy and text.remedy.startswith(_NOTHING) else text.remedy,
+        "Do": writes.remedy if writes.remedy and text.needs_nothing else text.remedy,
     }
     return Message(
         id=event_id(event),

@@ -16,6 +16,7 @@ import psycopg
 
 from haop.backup import commands as backup
 from haop.backup.repository import Health
+from haop.catalogue import inhibition
 from haop.cluster import Cluster, certificate_expiry, hazards
 from haop.engines import blindness
 from haop.errors import HaopError
@@ -134,11 +135,10 @@ class Snapshot:
         if not any(finding.code == "no-primary" for finding in cached.findings):  # it may only refuse haop
             findings = tuple(finding for finding in findings if finding.code != "no-primary")
         replaced = [each for each in assess(self.spec, cached.status) if each.code not in _REFUSALS]
-        if any(each.code == "guard-held" for each in cached.findings):  # only there it has the hint that leads out
-            findings = tuple(finding for finding in findings if finding.code != "no-primary")
         if self.status.blocked:
             replaced += [each for each in cached.findings if each.code == "port-blocked"]
-        return (*findings, *(each for each in cached.findings if each not in replaced and each not in findings))
+        findings += tuple(each for each in cached.findings if each not in replaced)
+        return tuple(dict.fromkeys(inhibition.apply(findings)))
 
     @property
     def assessment(self) -> Assessment:

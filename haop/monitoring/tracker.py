@@ -207,7 +207,7 @@ def _is_observable(problem: _Problem, seen: Observation) -> bool:
     if any(_is_worse(finding, problem.finding) for finding in seen.findings):
         return False
     hidden = {
-        finding.node for finding in seen.findings if (entry := catalogue.find(finding.code)) and entry.hides_others
+        finding.node for finding in seen.findings if (entry := catalogue.find(finding.code)) and entry.unobservable
     }
     node = _REPORTED_BY.get(problem.finding.node or "", problem.finding.node)
     is_hidden = (node is not None and node in hidden) or (problem.alert.needs_all_nodes and bool(hidden))

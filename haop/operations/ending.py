@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.cluster import Cluster, routes
+from haop.cluster import Cluster, access, routes
 from haop.cluster.feature import features
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
-from haop.model.hint import Hint
+from haop.model.hint import Hint, commands_of
 from haop.operations import declared, restart, status
 from haop.project import replacement
 from haop.project.replacement import Failure, Replacement, Task
@@ -109,10 +109,9 @@ def _may_be_unfit(cluster: Cluster, name: str) -> bool:
 
 def _failed(record: Replacement, task: Task, error: HaopError | OSError) -> Replacement:
     message, hint = (error.message, error.hint or "") if isinstance(error, HaopError) else (str(error), "")
-    failure = Failure(
-        message,
-        hint if "haop up" in hint else Hint(f"{hint or 'remove the cause'}; then: haop up", "up", includes=[hint]),
-    )
+    if "up" not in commands_of(hint):
+        hint = (hint or "remove the cause") + Hint("; then: haop up", "up")
+    failure = Failure(message, hint)
     tasks = record.tasks if task in record.tasks else (*record.tasks, task)
     return replace(record, tasks=tasks, failures={**record.failures, task: failure})
 
@@ -125,9 +124,7 @@ def _routes(cluster: Cluster) -> Iterable[routes.Route]:
         code="application-refused",
         severity=Severity.ERROR,
         message=f"{spec.owner} cannot write to {spec.database} on the primary {primary.name}",
-        hint=Hint(
-            "apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser", "up"
-        ),
+        hint=access.refusal_hint(spec),
     )
     yield routes.Route(address=primary.endpoint, failure=failure)
     for feature in features():

@@ -9,8 +9,9 @@ from functools import partial
 from typing import TypeAlias
 
 from haop import catalogue
-from haop.cluster import Cluster, access, capacity, disks
-from haop.cluster.feature import features
+from haop.catalogue import inhibition
+from haop.cluster import Cluster, access, capacity, disks, stopped_services
+from haop.cluster.feature import Feature, features
 from haop.engines import blindness
 from haop.engines.nodes import observe_servers
 from haop.errors import HaopError
@@ -119,16 +120,27 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         hooks = features(of_follower=spec.follows) if whole else []
         more = _findings({f"the {each.name} feature": partial(each.findings, cluster, status) for each in hooks})
         findings += (*answers.result(), *more)
-    for each in hooks:
-        with suppress(HaopError, OSError):  # every finding then stays as it is
-            findings = tuple(each.revise(cluster, status, findings))
-    if any(finding.code == "primary-not-in-haop-toml" for finding in findings):  # a failover would be wrong
-        findings = tuple(finding for finding in findings if finding.code != "no-primary")
+    findings = _after_new_passwords(cluster, status, findings, hooks)
+    if whole:
+        findings = tuple(stopped_services.explained(cluster, status, findings))
+    findings = inhibition.apply(findings)
     with suppress(OSError):
         findings = tuple(unfinished.with_hints_that_lead_out(cluster.project, findings))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     contact = relation.contact(cluster.project.records) if spec.has_link else None
     return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
+
+
+def _after_new_passwords(
+    cluster: Cluster, status: ClusterStatus, findings: tuple[Finding, ...], hooks: Iterable[Feature]
+) -> tuple[Finding, ...]:
+    """Log in again as the application, if that was refused and a feature may know another password."""
+    if not any(each.code == "application-refused" for each in findings):
+        return findings
+    with suppress(HaopError, OSError):  # the refusal then stays a finding
+        if any(each.find_passwords(cluster) for each in hooks):
+            return (*(each for each in findings if each.code not in access.CODES), *access.findings(cluster, status))
+    return findings
 
 
 def _findings(parts: _Parts) -> list[Finding]:

@@ -289,8 +289,9 @@ def _problem_on_host(cluster: Cluster, name: str) -> str | None:
     try:
         return _TO_STANDBY if cluster.runtime.run_script(cluster.sidecar(name), "check").strip() == "on" else None
     except HaopError as error:
-        why = one_line(error.message.rpartition("failed: ")[2])
-        return None if "unknown command: check" in why else why
+        if "unknown command: check" in error.output:
+            return None
+        return one_line(error.reason.rpartition("failed: ")[2])  # without the preamble of psql
 
 
 def _refused(name: str) -> Finding:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from haop.errors import SettingsRejected
 from haop.model.service import LogLine
 
 _TRANSLATED_LEVELS = {
@@ -122,6 +123,13 @@ def older_than(since: datetime) -> Callable[[bytes], bool | None]:
     """A predicate: whether the entry of a line is older; None if no entry starts on that line."""
     floor = since.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3].encode()
     return lambda line: match[1] < floor if (match := _BEGIN.match(line)) else None
+
+
+def rejected_settings(output: str, file: str) -> SettingsRejected:
+    """The error for what `postgres -C` has printed about a temporary copy of the settings; it prints no SQLSTATE."""
+    reason = startup_errors(output).replace(file, "stack/postgresql.conf")
+    unknown = re.search(r'unrecognized configuration parameter "(\w+)"', reason)
+    return SettingsRejected(reason, unknown_parameter=unknown[1] if unknown else None)
 
 
 def startup_errors(output: str) -> str:

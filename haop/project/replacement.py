@@ -42,6 +42,11 @@ class Failure:
     message: str
     hint: str
 
+    @property
+    def remedy(self) -> str:
+        """The record has only the hint's text. It always asks for `haop up`, which tries the task again."""
+        return Hint(self.hint, "up")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Replacement:

@@ -3,7 +3,6 @@
 A feature reports its own in its `unfinished.py`; see `haop/features.py`.
 """
 
-import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -11,13 +10,11 @@ from pathlib import Path
 from haop.errors import Refused
 from haop.features import modules
 from haop.model.finding import Finding, Severity
-from haop.model.hint import OnlyUp, only_up
+from haop.model.hint import OnlyUp, commands_of, only_up
 from haop.project import STATE, Project, intent, locks, moved, replacement
 from haop.project.record_file import Damaged
 
 ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})
-_COMMAND_THAT_CHANGES = re.compile(r"\bhaop (up|failover|rejoin|rebuild|switchover|restart|restore|drill)\b")
-_ONLY_UP = re.compile(r"([\w ]+: )?haop up")
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +55,9 @@ def require_allowed(project: Project, command: str, *, changing: bool = False) -
             raise Refused(work.finding.message, hint=work.finding.hint)
 
 
-def leading_out(project: Project) -> Callable[[str | None], str | None]:
-    """A function that replaces a hint whose command would be refused, by the one that completes the work."""
-    remedy = next((work.finding.hint for work in find(project) if work.own_commands and work.finding.hint), None)
-    return lambda hint: remedy if remedy and _COMMAND_THAT_CHANGES.search(hint or "") else hint
+def leading_out(project: Project, hint: str | None) -> str | None:
+    """The hint; or, if its command would be refused, the one that completes the work."""
+    return _instead_of_refused(list(find(project)), hint) or hint
 
 
 def findings(project: Project) -> Iterator[Finding]:
@@ -70,16 +66,18 @@ def findings(project: Project) -> Iterator[Finding]:
 
 def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> list[Finding]:
     """These findings, with hints that complete unfinished work instead of a part of it."""
-    mended = leading_out(project)
+    works = list(find(project))
     repairs = {finding.node: finding.hint for finding in found if finding.code == "interrupted"}
-    whole = next((work.finding.hint for work in find(project) if work.includes_up), None)
+    whole = next((work.finding.hint for work in works if work.includes_up), None)
 
     def hint(finding: Finding) -> str | None:
-        if whole and _ONLY_UP.fullmatch(finding.hint or "") and mended(finding.hint) == finding.hint:
+        if instead := _instead_of_refused(works, finding.hint):
+            return instead
+        if whole and isinstance(finding.hint, OnlyUp):
             return whole
-        repair = repairs.get(finding.node) or repairs.get(None)  # without a node: of the whole cluster
-        needs_rejoin = finding.code == "fenced" and f"haop rejoin {finding.node}" in (finding.hint or "")
-        return mended(repair if repair and needs_rejoin else finding.hint)
+        if finding.code == "fenced" and "rejoin" in commands_of(finding.hint):
+            return repairs.get(finding.node) or repairs.get(None) or finding.hint  # None: of the whole cluster
+        return finding.hint
 
     return [replace(finding, hint=hint(finding)) for finding in found]
 
@@ -90,6 +88,14 @@ def interrupted(message: str, hint: str, node: str | None = None) -> Finding:
 
 def in_progress(summary: str) -> Unfinished:
     return Unfinished(Finding(code="in-progress", severity=Severity.INFO, message=f"in progress: {summary}"))
+
+
+def _instead_of_refused(works: Collection[Unfinished], hint: str | None) -> str | None:
+    commands = commands_of(hint) - {"adopt"}  # it is run in the application's folder, and finds its cluster itself
+    for work in works:
+        if work.finding.hint and not all(work.allows(command, changing=True) for command in commands):
+            return work.finding.hint
+    return None
 
 
 def _move(project: Project) -> Iterator[Unfinished]:
@@ -124,7 +130,7 @@ def _replacement(project: Project) -> Iterator[Unfinished]:
                 code="step-failed",
                 severity=Severity.WARNING if is_danger else Severity.INFO,
                 message=f"after haop {record.by}, {task.consequence}: {failure.message}",
-                hint=failure.hint if is_danger else None,
+                hint=failure.remedy if is_danger else None,
             )
         )
 

@@ -60,8 +60,8 @@ def run(
         raise CommandFailed(f"{argv[0]} did not finish within {timeout:g} s") from error
     _LOG.debug("%s  %.3f s, code %d", shlex.join(argv), time.monotonic() - started, child.returncode)
     if child.returncode:
-        last_lines = (errors.strip() or out.strip() or "no output").splitlines()[-3:]
-        raise CommandFailed(f"{argv[0]} failed with exit code {child.returncode}: {' / '.join(last_lines)}")
+        last_lines = (errors.strip() or out.strip()).splitlines()[-3:]
+        raise _failure(argv[0], child.returncode, last_lines)
     return Completed(tuple(argv), out, errors)
 
 
@@ -87,8 +87,7 @@ def watch(
                 report(text)
     _LOG.debug("%s  %.3f s, code %d", shlex.join(argv), time.monotonic() - started, child.returncode)
     if child.returncode:
-        last_lines = " / ".join(lines) or "no output"
-        raise CommandFailed(f"{argv[0]} failed with exit code {child.returncode}: {last_lines}")
+        raise _failure(argv[0], child.returncode, lines)
 
 
 def stream(
@@ -126,7 +125,14 @@ def stream(
             child.stdin.close()  # EOF asks the program to exit early
             reader.join()
     if child.returncode:
-        raise CommandFailed(f"{argv[0]} failed with exit code {child.returncode}: {' / '.join(lines) or 'no output'}")
+        raise _failure(argv[0], child.returncode, lines)
+
+
+def _failure(program: str, returncode: int, last_lines: Iterable[str]) -> CommandFailed:
+    output = " / ".join(last_lines) or "no output"
+    error = CommandFailed(f"{program} failed with exit code {returncode}: {output}", output=output)
+    error.returncode = returncode
+    return error
 
 
 @contextmanager

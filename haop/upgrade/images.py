@@ -96,7 +96,7 @@ def _pulled(
             pull(name, containers.address, report)
             then(name)
     except CommandFailed as error:
-        reason, hint = error.message.partition(": ")[2], f"try it: docker pull {name}"
+        reason, hint = error.reason, f"try it: docker pull {name}"
         failure = Refused(f"cannot pull the image {name}: {reason}", hint=hint)
         if not before:
             raise failure from error

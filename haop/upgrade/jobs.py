@@ -17,6 +17,10 @@ class StepFailed(HaopError):
     """A step has found a problem with the data or the programs."""
 
 
+class RestoreFailed(StepFailed):
+    """`pg_restore` has failed, by itself or as a part of `pg_upgrade`."""
+
+
 class RunningJob:
     """A step that runs while its output is not read, too."""
 
@@ -40,7 +44,8 @@ class RunningJob:
             if problems := values(lines, "problem"):
                 details = " / ".join(" ".join(line.split()) for line in values(lines, "detail"))
                 message = f"{problems[0]}: {shortened(one_line(details), 1500)}" if details else problems[0]
-                raise StepFailed(message) from None
+                kind = RestoreFailed if "pg_restore: error" in details else StepFailed
+                raise kind(message) from None
             raise
         if word:
             raise HaopError(f"a step of the upgrade ended before it said {word!r}")

@@ -21,7 +21,7 @@ from haop.system.waiting import wait_until
 from haop.upgrade import configuration, databases, jobs, record, stored_results
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Offer, Source
-from haop.upgrade.jobs import StepFailed
+from haop.upgrade.jobs import RestoreFailed, StepFailed
 from haop.upgrade.stored_results import Dependent
 
 # What a rehearsal lacks: the stop of the old primary and the start of the new one.
@@ -175,7 +175,7 @@ def _remedy(conversion: Conversion, error: StepFailed) -> str:
     if not primary or primary.name != conversion.node:
         return "the primary has changed meanwhile: repeat it once haop status is healthy"
     # A minor release may store something that only later minor releases of the next versions can restore.
-    is_of_restore = "pg_restore: error" in error.message
+    is_of_restore = isinstance(error, RestoreFailed)
     fix = f"use the newest minor release of PostgreSQL {version}" if is_of_restore else "correct that"
     return f"{fix}, then repeat it" if conversion.target.by_dump else f"{fix}; or try: {_by_dump(conversion)}"
 

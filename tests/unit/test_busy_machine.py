@@ -6,6 +6,7 @@ import pytest
 
 from haop.engines import nodes
 from haop.engines.patroni import roles
+from haop.engines.patroni.control import NoCandidate
 from haop.errors import Refused
 from haop.model.status import NoAnswer
 from tests.observed import cluster, primary, standby, stopped, unreachable
@@ -13,7 +14,7 @@ from tests.observed import cluster, primary, standby, stopped, unreachable
 HEALTHY = cluster(primary("db1"), standby("db2"))
 SILENT = cluster(unreachable("db1", "timeout expired", kind=NoAnswer.SILENT), standby("db2"))
 STOPPED = cluster(stopped("db1"), standby("db2"))
-NO_CANDIDATE = Refused("Patroni of db1 refuses: switchover is not possible: no good candidates have been found")
+NO_CANDIDATE = NoCandidate("Patroni of db1 refuses: switchover is not possible: no good candidates have been found")
 
 
 @pytest.mark.parametrize(("answers", "expected"), [([SILENT, SILENT, HEALTHY], HEALTHY), ([STOPPED, HEALTHY], STOPPED)])

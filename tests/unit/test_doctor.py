@@ -275,7 +275,7 @@ def all_stopped(facts: Facts) -> Facts:
 
 E, W, I = Severity.ERROR, Severity.WARNING, Severity.INFO  # noqa: E741 - short, for the table
 GONE = Gap("db2: stopped")
-LOCKED = Gap(f"db2: {reason(psycopg.OperationalError('password authentication failed'))}")
+LOCKED = Gap(f"db2: {reason(psycopg.OperationalError('password authentication failed'))}", is_password_rejected=True)
 anonymous = MountFacts(kind="volume", source="0" * 64, target="/var/lib/postgresql")
 folder = MountFacts(kind="bind", source="/Users/me/data", target="/var/lib/postgresql")
 

@@ -7,6 +7,7 @@ import pytest
 
 from haop.adoption import record as adoption
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint, only_up
 from haop.operations.init import InitOptions, initialise
 from haop.project import intent, load, moved, replacement, unfinished
 from haop.upgrade import record as upgrade
@@ -73,7 +74,9 @@ STATES = {
 def test_hints_name_only_commands_that_are_allowed(project, first, second):
     STATES[first](project)
     STATES[second](project)
-    other = Finding(code="no-primary", severity=Severity.ERROR, message="", hint="haop up, or haop failover")
+    other = Finding(
+        code="no-primary", severity=Severity.ERROR, message="", hint=Hint("haop up, or haop failover", "up", "failover")
+    )
     found = unfinished.with_hints_that_lead_out(project, [other, *unfinished.findings(project)])
     commands = [each for finding in found for each in re.findall(r"haop (?!-C)(\w+(?: --undo)?)", finding.hint or "")]
     assert commands
@@ -93,13 +96,13 @@ def test_hints_name_only_commands_that_are_allowed(project, first, second):
 )
 def test_node_that_an_interrupted_command_has_left_fenced_needs_only_its_repair(project, state, node, hint, expected):
     STATES[state](project)
-    fenced = Finding(code="fenced", severity=Severity.ERROR, node=node, message="", hint=hint)
+    fenced = Finding(code="fenced", severity=Severity.ERROR, node=node, message="", hint=Hint(hint, hint.split()[1]))
     assert unfinished.with_hints_that_lead_out(project, [fenced, *unfinished.findings(project)])[0].hint == expected
 
 
 def test_adoption_that_has_moved_the_data_is_completed_by_adopt_and_not_by_up(project):
     STATES["switched adoption"](project)
-    absent = Finding(code="unreachable", severity=Severity.ERROR, node="db2", message="", hint="haop up")
+    absent = Finding(code="unreachable", severity=Severity.ERROR, node="db2", message="", hint=only_up())
     found = unfinished.with_hints_that_lead_out(project, [absent, *unfinished.findings(project)])
     assert [each.hint for each in found] == [f"complete it: haop adopt db {project.root}"] * 2
     assert found[1].severity is Severity.INFO, "a cluster that works keeps its exit code"
@@ -128,3 +131,17 @@ def test_records_of_earlier_releases_open(project):
     (project.state / "upgrade.json").write_text(json.dumps(old))
     assert upgrade.read_minor(project) == {("shop", 100)}
     assert upgrade.read(project).unused_data == "the data of PostgreSQL 16"
+
+
+def test_declared_command_decides_and_not_the_text(project):
+    STATES["undo"](project)
+    assert unfinished.leading_out(project, Hint("start the nodes", "up")) == "complete it: haop adopt --undo"
+    assert unfinished.leading_out(project, "delete /srv/haop up") == "delete /srv/haop up"
+
+
+def test_stored_hint_of_a_failed_step_still_leads_out(project):
+    failures = {replacement.Task.ARCHIVE: replacement.Failure("no disk", Hint("mount it; then: haop up", "up"))}
+    replacement.write(project, replacement.Replacement(by="restore", tasks=tuple(failures), failures=failures))
+    STATES["undo"](project)
+    found = unfinished.with_hints_that_lead_out(project, [*unfinished.findings(project)])
+    assert [each.hint for each in found if each.code == "step-failed"] == ["complete it: haop adopt --undo"]

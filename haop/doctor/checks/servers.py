@@ -13,7 +13,6 @@ from haop.model.finding import Gap
 from haop.model.hint import Hint, only_up
 from haop.model.server import Slot
 from haop.postgres import roles
-from haop.postgres.connection import REJECTED
 from haop.project import Secrets
 
 _check = partial(checking, Group.SERVERS)
@@ -48,7 +47,7 @@ def password_differs(facts: Facts) -> Results:
     """Passwords that were changed on the server or in .env only."""
     yield from _password_gaps(facts)
     for node, server in facts.servers.items():
-        if isinstance(server, Gap) and REJECTED in server.why:
+        if isinstance(server, Gap) and server.is_password_rejected:
             hint = Hint("haop up sets it, if haop knows the previous one; if not, restore .env from your backup", "up")
             is_own = not isinstance(facts.secrets, Gap) and facts.secrets.admin_user == ADMIN
             role, key = (ADMIN, ADMIN_KEY) if is_own else ("postgres", "POSTGRES_PASSWORD")

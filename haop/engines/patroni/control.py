@@ -33,6 +33,10 @@ _CHANGE_SECONDS = 60.0
 _WAKE_SECONDS = 0.5  # HA loops without a pause take the processor from the standby that is awaited
 
 
+class NoCandidate(Refused):
+    """Patroni has found no standby for a switchover."""
+
+
 class SharedLock:
     """A lock in etcd that admits one haop command at a time, from any operator and machine.
 
@@ -189,10 +193,10 @@ class PatroniNodes(Nodes):
                 return  # Patroni has received the request, and is carrying it out
             raise
         if not answer.accepted and "status unknown" not in str(answer.body):
-            not_begun = path == "/switchover" and answer.status == HTTPStatus.PRECONDITION_FAILED
-            raise (Refused if not_begun else HaopError)(
-                f"Patroni of {node} refuses: {answer.body}", hint="haop status, then haop logs"
-            )
+            kind = HaopError
+            if path == "/switchover" and answer.status == HTTPStatus.PRECONDITION_FAILED:
+                kind = NoCandidate if "no good candidates" in str(answer.body) else Refused
+            raise kind(f"Patroni of {node} refuses: {answer.body}", hint="haop status, then haop logs")
 
     def any_member(self) -> str:
         """A node whose Patroni answers.

@@ -181,7 +181,7 @@ class Converging:
         self._reload(name)
         if self._refuses_for(name) > _REFUSED_SECONDS:
             hint = "the passwords in .env must be those of this cluster: restore .env from your backup"
-            hint = remedy(leader) if "pg_hba.conf" in leader.reason else hint
+            hint = remedy(leader) if leader.lacks_hba_rule else hint
             raise HaopError(f"{name} is running, but refuses haop's connections: {leader.reason}", hint=hint)
 
     def _refuses_for(self, name: str) -> float:

@@ -8,8 +8,8 @@ from typing import Any
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Switch
 from haop.engines.nodes import choose
 from haop.engines.patroni import reported_loss
-from haop.engines.patroni.control import PatroniNodes
-from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
+from haop.engines.patroni.control import NoCandidate, PatroniNodes
+from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.project.audit import audited
@@ -62,8 +62,8 @@ def request_switchover(nodes: PatroniNodes, plan: Switch) -> None:
     while True:
         try:
             return nodes.request(plan.old, "/switchover", {"leader": plan.old, "candidate": plan.new})
-        except Refused as error:
-            if "no good candidates" not in error.message or SYSTEM_CLOCK.monotonic() > deadline:
+        except NoCandidate:
+            if SYSTEM_CLOCK.monotonic() > deadline:
                 raise
         SYSTEM_CLOCK.sleep(0.5)
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from haop.docker import port_errors
 from haop.errors import HaopError, HostUnreachable
 from haop.model.config.hosts import VOTER
 from haop.model.service import LastExit, LogLine, Problem, ServiceState, State
@@ -21,10 +22,8 @@ if TYPE_CHECKING:
 _BATCH_SECONDS = 0.2
 _LINES_AT_FIRST = 10_000
 _NOT_MOUNTED = 72  # the exit code in templates/backup/common.sh
-# Docker has no codes for a failed start. Only the wording of a finding depends on these.
+# Docker has no codes for a failed start. Only the wording of a finding depends on this.
 _NO_SOURCE = re.compile(r"mount.*(no such file or directory|does not exist)")
-_PORT_IN_USE = re.compile(r"address already in use|port is already allocated")
-_NO_CHAIN = "No chain/target/match by that name"
 _ZERO_TIME = "0001-01-01"
 
 
@@ -46,14 +45,8 @@ def _problem(state: Mapping[str, Any]) -> Problem | None:
         return Problem.OUT_OF_MEMORY
     if (state["Restarting"] and state["ExitCode"] == _NOT_MOUNTED) or _NO_SOURCE.search(state["Error"]):
         return Problem.NOT_MOUNTED
-    return port_problem(state["Error"])
-
-
-def port_problem(error: str) -> Problem | None:
-    """Why Docker could not publish a container's port, from the error of its start."""
-    if _NO_CHAIN in error:
-        return Problem.RULES_REMOVED
-    return Problem.PORT_IN_USE if _PORT_IN_USE.search(error) else None
+    kind = port_errors.classify(state["Error"])
+    return kind.problem if kind else None
 
 
 def exit_reason(state: Mapping[str, Any]) -> str | None:

@@ -12,7 +12,7 @@ from haop.errors import HaopError, OtherVersion, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
 from haop.model.hint import Hint
-from haop.postgres.log import startup_errors
+from haop.postgres.log import rejected_settings
 from haop.project import CONFIG, Project
 from haop.runtimes.base import Step
 from haop.runtimes.local import processes
@@ -35,6 +35,10 @@ printf '%s\\n' "system=$ID" "release=$VERSION_ID" "python=$(python3 --version 2>
 }"""
 _PYTHON = (3, 11)  # compose/patroni/requirements.txt is locked for it
 _WITH_PYTHON = {"debian": 12, "ubuntu": 23}  # the first releases that ship that Python
+
+
+class PullFailed(Refused):
+    """An image cannot be fetched from its registry."""
 
 
 def published(spec: ClusterSpec) -> dict[str, int]:
@@ -117,15 +121,15 @@ def check_data(
 
 def explained(error: HaopError, images: Sequence[str]) -> HaopError:
     """Turns an error of `docker compose` into one with a hint; `images` are the missing images."""
-    text = error.message
+    text = error.output
     if not images:
-        return error if "no space left" not in text.lower() else HaopError(f"No space left on device: {text}")
-    reason, wanted = text.partition(": ")[2] or text, " or ".join(images)
+        return error if "no space left" not in text.lower() else HaopError(f"No space left on device: {error.message}")
+    reason, wanted = error.reason, " or ".join(images)
     if any(word in text for word in ("manifest unknown", "pull access denied", "repository does not exist")):
         return Refused(f"no image {wanted}: {reason}", hint="correct the image in haop.toml, or log in: docker login")
     if any(word in text for word in ("No such image", "failed to resolve reference", "Client.Timeout", "dial tcp")):
         hint = f"check the connection to the registry: docker pull {images[0] if images else ''}"
-        return Refused(f"cannot pull the image {wanted}: {reason}", hint=hint)
+        return PullFailed(f"cannot pull the image {wanted}: {reason}", hint=hint)
     if "no space left on device" in text.lower():
         return HaopError(f"No space left on device: {reason}", hint="see what uses the space: docker system df")
     if "incorrect label" in text:
@@ -149,8 +153,8 @@ def pull_missing(containers: "Containers", image: str, step: Step) -> None:
             try:
                 pull(image, None, report)
             except HaopError as error:
-                reason, hint = error.message.partition(": ")[2], f"try it: docker pull {image}"
-                raise Refused(f"cannot pull the image {image}: {reason}", hint=hint) from error
+                reason, hint = error.reason, f"try it: docker pull {image}"
+                raise PullFailed(f"cannot pull the image {image}: {reason}", hint=hint) from error
 
 
 def _check_port(containers: "Containers", name: str, port: int) -> None:
@@ -184,9 +188,7 @@ def check_settings(containers: "Containers", image: str, settings: str) -> None:
     path = PurePosixPath("/tmp/postgresql.conf")  # noqa: S108 - in a temporary container
     argv = ["postgres", "-C", "wal_level", "-c", f"config_file={path}", "-D", "/"]
     if problem := containers.failure_output(image, argv, path, settings):
-        reason = startup_errors(problem).replace(str(path), "stack/postgresql.conf")
-        hint = "correct [postgres.parameters] or [postgres.sizing] in haop.toml"
-        raise Refused(f"PostgreSQL rejects its settings: {reason}", hint=hint)
+        raise rejected_settings(problem, str(path))
 
 
 def check_image(spec: ClusterSpec, containers: "Containers", built: str | None = None) -> None:

@@ -18,6 +18,7 @@ from typing import Any
 
 from haop import features
 from haop.docker.containers import Containers
+from haop.docker.port_errors import PortNotPublished
 from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
@@ -397,9 +398,8 @@ class ComposeRuntime(Runtime):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         try:
             self.stack.containers.start(service.name)
-        except HaopError as error:
-            if problem := container_logs.port_problem(error.message):
-                error.hint = start_hint(problem, only_up())
+        except PortNotPublished as error:
+            error.hint = start_hint(error.problem, only_up())
             raise
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:

@@ -137,7 +137,7 @@ class ContainerCreator:
         try:
             containers.start(APPLY)
         except HaopError as error:
-            if str(HOMES) in error.message:
+            if str(HOMES) in error.output:
                 raise _without_home(f"Docker cannot create {HOMES}") from error
             raise
         if containers.wait(APPLY):

@@ -14,7 +14,7 @@ from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import NodeSpec, upgrade_hint
 from haop.model.hint import Hint
 from haop.postgres.binaries import Installation
-from haop.postgres.log import startup_errors
+from haop.postgres.log import rejected_settings
 from haop.project import Project
 from haop.runtimes.local import processes
 from haop.system import private_files
@@ -97,9 +97,7 @@ def check_settings(settings: str, found: Installation) -> None:
         try:
             run(argv, run_as=found.run_as, cwd=Path("/"))
         except CommandFailed as error:
-            errors = startup_errors(error.message.partition(": ")[2]).replace(file.name, "stack/postgresql.conf")
-            hint = "correct [postgres.parameters] or [postgres.sizing] in haop.toml"
-            raise Refused(f"PostgreSQL rejects its settings: {errors}", hint=hint) from error
+            raise rejected_settings(error.reason, file.name) from error
 
 
 def copy_package(found: Installation, state: Path) -> Path:

@@ -1,0 +1,63 @@
+"""Why services do not run, where the reason is no finding: the catalogue can only relate findings to each other."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from haop.cluster import Cluster, adopted_volume
+from haop.cluster.feature import features
+from haop.errors import HaopError
+from haop.model.finding import Finding
+from haop.model.hint import only_up
+from haop.model.status import ClusterStatus
+from haop.project import guard_hold, relation, replacement
+from haop.project.relation import Stage
+from haop.project.replacement import Task
+
+
+def explained(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
+    """The findings, with what the cluster's records say about services that do not run."""
+    with suppress(HaopError, OSError):  # the findings are then reported without the explanation
+        findings = _without_resting(cluster, findings)
+        findings = _with_late_start(cluster, findings)
+        findings = _with_cause_of_outage(cluster, status, findings)
+    return findings
+
+
+def _without_resting(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[Finding]:
+    """What does not run on a machine that takes no writes is no problem; a server on fenced data is one."""
+    spec = cluster.project.spec
+    if relation.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
+        resting = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.application.sidecars}
+    elif spec.follows:
+        resting = set(spec.application.sidecars)
+    else:
+        return findings
+    return [each for each in findings if each.node not in resting or each.code == "fence-broken"]
+
+
+def _with_late_start(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[Finding]:
+    """Services that wait for the last steps after replaced data have nothing to say in their logs."""
+    spec = cluster.project.spec
+    replaced = replacement.pending(cluster.project)
+    if not (replaced and Task.ARCHIVE in replaced.tasks):
+        return findings
+    failure = replaced.failures.get(Task.ARCHIVE)
+    hint = failure.remedy if failure else only_up()
+    late = {name for feature in features(of_follower=spec.follows) for name in feature.late_sidecars}
+    late |= {name for name, sidecar in spec.sidecars.items() if sidecar.name in late}
+    return [replace(each, hint=hint) if each.node in late and each.hint else each for each in findings]
+
+
+def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
+    """Say so if no node answers because somebody has stopped them, or because their data are on another machine."""
+    outage = next((each for each in findings if each.code == "no-primary"), None)
+    if not outage or any(status.reachable):
+        return findings
+    if elsewhere := adopted_volume.missing(cluster, status):  # no other hint can help without the data
+        return [elsewhere, *(replace(each, hint=None) for each in findings if each is not outage)]
+    pause = guard_hold.paused(cluster.project)
+    if not (pause and pause.why in {guard_hold.DOWN, guard_hold.STOPPED}):
+        return findings
+    stopped = replace(outage, message=f"{outage.message}: the cluster was stopped on purpose, with {pause.why}")
+    return [stopped if each is outage else each for each in findings]
