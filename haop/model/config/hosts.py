@@ -289,11 +289,11 @@ def check_ports(hosts_spec: HostsSpec, nodes: Iterable[_NodeLike], sidecars: Ite
         (host, port): "etcd" for host in hosts_spec.voters for port in (hosts_spec.etcd_port, hosts_spec.etcd_port + 1)
     }
     if hosts_spec.endpoint:
-        for host in hosts_spec.machines:
+        for machine in hosts_spec.machines:
             for port in hosts_spec.endpoint.ports:
-                if (host.name, port) in taken:
-                    raise SpecError("endpoint.port", f"{port} is already the port of etcd on {host.name}")
-                taken[host.name, port] = "the endpoint"
+                if (machine.name, port) in taken:
+                    raise SpecError("endpoint.port", f"{port} is already the port of etcd on {machine.name}")
+                taken[machine.name, port] = "the endpoint"
     for sidecar_host, sidecar in sidecars:
         for port in range(sidecar.port, sidecar.port + sidecar.ports if sidecar.port else 0):
             if other := taken.get((sidecar_host, port)):
