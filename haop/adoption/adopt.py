@@ -25,9 +25,10 @@ from haop.model.config.spec import node_image
 from haop.model.finding import Finding
 from haop.model.hint import Hint, commands_of
 from haop.model.service import State
-from haop.operations import placement, render, status, up
+from haop.operations import placement, status, up
+from haop.operations.apply import apply
 from haop.operations.init import write_project
-from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, load, locks, replacement
+from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, identity, load, locks, migration, replacement
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.runtimes.compose.preflight import PullFailed, check_settings
@@ -59,13 +60,15 @@ def execute(
     state = _write(folder, adoption) if isinstance(adoption, Adoption) else adoption
     if state.released:
         raise Refused("haop adopt --undo was interrupted", hint=Hint("complete it: haop adopt --undo", "adopt"))
+    cluster = Cluster.of(load(folder))
+    migration.run(cluster.project)
     try:
         try:
-            return _execute(placement.for_up(Cluster.of(load(folder)), progress), state, progress, passwords)
+            return _execute(placement.for_up(cluster, progress), state, progress, passwords)
         except NotPlaced as error:
-            return _execute(placement.adopt(Cluster.of(load(folder)), error.instead), state, progress, passwords)
+            return _execute(placement.adopt(cluster, error.instead), state, progress, passwords)
     except _RehearsalFailed as error:
-        _abandon(folder, state)
+        _abandon(cluster, state)
         message = f"the rehearsal failed, and {state.container} is unchanged: {error.message}"
         raise Refused(
             message, hint=error.hint or Hint("remove the cause, then run haop adopt again", "adopt")
@@ -109,7 +112,7 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
         state = state.save(folder, done=True)
         if state.override and not state.is_marked:
             placeholder.mark(cluster, state)
-        _create(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
+        apply(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
     return assessment
 
 
@@ -136,7 +139,7 @@ def _take_over(
         _prepare(cluster, state, docker, progress, passwords)
         state = state.save(folder, prepared=True)
     elif not state.moved:  # an older haop has not created them yet
-        _create(cluster, progress)
+        apply(cluster, progress)
         state = _with_present_container(state, docker).save(folder)
     if lines := state.override:
         with progress.step(f"write {Path(lines.file).name}"):
@@ -181,6 +184,7 @@ def is_complete(state: Record) -> bool:
 
 
 def _write(folder: Path, adoption: Adoption) -> Record:
+    identity.release(folder)
     if record.path(
         folder
     ).exists():  # a call was interrupted before it wrote haop.toml: its passwords are not in use yet
@@ -218,10 +222,10 @@ def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
             containers = cluster.runtime.containers("db1")
             check_settings(containers, node_image(spec), cluster.settings())
             containers.remove(spec.nodes[1].name)  # of a rehearsal that was interrupted
-        _create(cluster, progress)
+        apply(cluster, progress)
         with progress.step("rehearse: a throwaway node and the endpoint, from the application's network"):
             proof.rehearse(cluster, state)
-        _create(cluster, NO_PROGRESS)
+        apply(cluster, NO_PROGRESS)
     except NotPlaced:
         raise
     except HaopError as error:
@@ -231,9 +235,9 @@ def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
         raise _RehearsalFailed(error.message, hint=hint) from error
 
 
-def _abandon(folder: Path, state: Record) -> None:
+def _abandon(cluster: Cluster, state: Record) -> None:
     """Remove all that haop has created."""
-    cluster = Cluster.of(load(folder))
+    folder = cluster.project.root
     with connect_client() as docker, tolerated("containers or volumes of the rehearsal may be left"):
         cluster.runtime.down(volumes=True, report=lambda _: None)
         if state.override:
@@ -246,11 +250,6 @@ def _abandon(folder: Path, state: Record) -> None:
         (folder / name).unlink(missing_ok=True)
     if [path.name for path in folder.iterdir()] == [".gitignore"]:
         shutil.rmtree(folder)
-
-
-def _create(cluster: Cluster, progress: Progress) -> None:
-    render.refresh(cluster)
-    cluster.runtime.create(cluster.services(), progress.step)
 
 
 def _restore(

@@ -16,19 +16,18 @@ from haop.system.tolerance import tolerated
 
 
 class AdoptionFeature(Feature):
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
         if not cluster.project.spec.application.service:
-            return False
-        from haop.adoption import hand_over, passwords, renamed
+            return cluster
+        from haop.adoption import hand_over, passwords, renamed, service
         from haop.adoption.record import Record
 
+        service.restore_files(cluster, progress)
         hand_over.reclaim(cluster, progress)
         state = Record.read(cluster.project.root)
         if not (state and state.override):
-            return False
-        if renamed.follow(cluster, state, progress):
-            return True
-        return passwords.add_own_superuser(cluster, state)
+            return cluster
+        return passwords.add_own_superuser(renamed.follow(cluster, state, progress), state)
 
     def before_replacement(self, cluster: Cluster) -> None:
         """Only the present data can show which of the application's variables is its password."""

@@ -10,6 +10,7 @@ import secrets
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -22,9 +23,10 @@ from haop.errors import ConnectionFailed, HaopError
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
+from haop.operations.apply import saved
 from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, connected
-from haop.project import ENV, env_file
+from haop.project import ENV, Edit, env_file
 from haop.project.audit import record
 from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
 from haop.system import state_file
@@ -141,10 +143,10 @@ def _write(cluster: Cluster, name: str, passwords: Mapping[str, str]) -> None:
         state_file.replace(path, json.dumps(passwords), mode=0o600)
 
 
-def add_own_superuser(cluster: Cluster, state: Record) -> bool:
-    """An earlier release logs in as postgres, even if that role is the application's. True: `.env` changed."""
+def add_own_superuser(cluster: Cluster, state: Record) -> Cluster:
+    """An earlier release logs in as postgres, even if that role is the application's."""
     if cluster.secrets.admin_user == ADMIN or not state.done or any(account.made for account in state.accounts):
-        return False
+        return cluster
     names = (node.name for node in cluster.project.spec.nodes)
     running = [name for name in names if cluster.runtime.state(name).state is State.RUNNING]
     own = secrets.token_urlsafe(24)
@@ -160,9 +162,7 @@ def add_own_superuser(cluster: Cluster, state: Record) -> bool:
         return False
 
     if not running or not (create(cluster.secrets.postgres_password) or any(map(create, of_stack(cluster)))):
-        return False
-    path = cluster.project.root / ENV
-    text = env_file.with_values(path.read_bytes().decode(), {ADMIN_KEY: own})
-    state_file.replace(path, text.encode(), mode=0o600)
+        return cluster
+    cluster = saved(cluster.edited(Edit(ENV, partial(env_file.with_values, changes={ADMIN_KEY: own}))))
     record(cluster.project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
-    return True
+    return cluster

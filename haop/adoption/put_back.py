@@ -11,7 +11,8 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import application_stack, process
 from haop.model.hint import Hint
 from haop.model.server import Role
-from haop.operations import down, failover, outage, render, status, up
+from haop.operations import down, failover, outage, status, up
+from haop.operations.apply import apply
 from haop.project import losses, replacement
 from haop.project.audit import audited
 from haop.system.progress import Progress
@@ -26,8 +27,7 @@ def find(cluster: Cluster, progress: Progress) -> str:
     if not cluster.project.spec.application.volumes:
         raise Refused(f"the cluster in {cluster.project.root} was not made by haop adopt")
     if not (node := adopted_volume.put_back(cluster)) and not cluster.runtime.containers("db1").inspect("db1"):
-        render.refresh(cluster)  # after `haop down`
-        cluster.runtime.create(cluster.services(), progress.step)
+        apply(cluster, progress)  # after `haop down`
         node = adopted_volume.put_back(cluster)
     if not node:
         raise Refused(

@@ -14,10 +14,9 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.operations.init import Protection
-from haop.project import STATE
+from haop.project import STATE, records, records_of
 from haop.project.record_file import RecordFile, converted
 
-_NAME = "adopt.json"
 _WITHOUT_IT = "delete it, and write it again from the cluster: haop join"
 
 
@@ -298,7 +297,7 @@ NOTE = "MOVED-BY-HAOP.txt"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    """The progress of an adoption, stored in `.haop/adopt.json`. It contains no password."""
+    """The progress of an adoption, stored as `adopt.json` among the records. It contains no password."""
 
     container: str
     id: str
@@ -346,7 +345,7 @@ class Record:
     def save(self, folder: Path, **steps: bool) -> Self:
         """Write the record with these steps set, and return it."""
         changed = replace(self, **steps)  # type: ignore[arg-type]  # only the fields of steps
-        RecordFile(path(folder), Record).write(changed)
+        RecordFile(path(folder), Record, mirror=folder / STATE / records.ADOPTION).write(changed)
         return changed
 
     @property
@@ -374,5 +373,5 @@ class Record:
 
 
 def path(folder: Path) -> Path:
-    """The path of the record in a project's folder."""
-    return folder / STATE / _NAME
+    """The path of the record of a project's cluster."""
+    return records.path(folder / STATE, records_of(folder), records.ADOPTION)

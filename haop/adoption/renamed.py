@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,8 @@ from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.hint import only_up
-from haop.project import CONFIG, STATE, config_file, guard_hold, toml_text
+from haop.operations.apply import saved
+from haop.project import CONFIG, STATE, Edit, guard_hold, toml_text
 from haop.system.progress import Progress
 
 
@@ -33,13 +35,13 @@ def require_in_place(lines: Override, root: Path) -> None:
         raise Refused(f"the Compose project was adopted in {lines.project.folder}", hint=hint)
 
 
-def follow(cluster: Cluster, state: Record, progress: Progress) -> bool:
-    """Write the new paths and the project's new name. Returns whether `haop.toml` has changed; idempotent."""
+def follow(cluster: Cluster, state: Record, progress: Progress) -> Cluster:
+    """Write the new paths and the project's new name. Returns the cluster with them; idempotent."""
     root, lines = cluster.project.root, state.override
     assert lines
     if not has_moved(lines, root):
         _follow_own_folder(root, state)
-        return False
+        return cluster
     old, new = lines.project.folder, str(root.parent)
     with progress.step(f"follow the folder from {old} to {new}"):
         project = replace(
@@ -56,14 +58,13 @@ def follow(cluster: Cluster, state: Record, progress: Progress) -> bool:
                 raise Refused(f"Compose cannot read the files in {new}: {error.message}", hint=hint) from error
         _remove_containers_with_mounts_in(cluster, old)
         networks = cluster.project.spec.compose.networks
-        config_file.write(
-            cluster.project, relocated(config_file.read(cluster.project), lines.project, project, networks)
-        )
+        cluster = cluster.edited(Edit(CONFIG, partial(relocated, old=lines.project, new=project, networks=networks)))
+        cluster = saved(cluster)  # before the record, which alone knows the former path
         here = replace(lines, project=project, file=moved(lines.file, old, new), copy=_copy(lines, root))
         taken = replace(state.taken, volume=moved(state.taken.volume, old, new))
         is_marked = state.is_marked and project.name == lines.project.name  # else it has another volume
         replace(state, override=override.rewrite(here, root), taken=taken, is_marked=is_marked).save(root)
-    return True
+    return cluster
 
 
 def has_default_name(project: ComposeProject) -> bool:

@@ -11,7 +11,8 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
 from haop.model.service import State
-from haop.project import claims, replacement
+from haop.operations import render
+from haop.project import GUEST_SERVICE_FILE, claims, identity, replacement
 from haop.system.progress import Progress
 
 
@@ -48,6 +49,22 @@ def start(cluster: Cluster, progress: Progress) -> None:
     if not (state and state.override and override.is_written(state.override)):
         return
     if cluster.runtime.state(name).state is not State.RUNNING:
+        restore_files(cluster, progress)
         with progress.step(f"start {state.override.service}"):
             application.start(state.override.project, state.override.service)
             cluster.runtime.containers(name).exists(name)  # finds the new container
+
+
+def restore_files(cluster: Cluster, progress: Progress) -> None:
+    """Write what Compose needs for the service, if that is lost or was overwritten from the other machine."""
+    project = cluster.project
+    is_overwritten = identity.is_peer(project.records, identity.id_in(project.root))
+    if is_overwritten or (project.is_applied and not (project.stack / GUEST_SERVICE_FILE).exists()):
+        render.write_stack(cluster, progress)
+    if (
+        is_overwritten
+        and (state := Record.read(project.root))
+        and state.override
+        and override.is_written(state.override)
+    ):
+        override.put(state.override, state.override.text)

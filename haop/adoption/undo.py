@@ -159,13 +159,14 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
                 docker.drop_roles(old, own, created)
             if state.override:
                 docker.remove_volume(placeholder.name(state.override))
-            if cluster.project.stack.exists():
+            if cluster.project.is_applied or cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, report=lambda _: None)
             if state.dump and not state.moved:
                 docker.remove_volume(spec.application.volumes["db1"])
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
     shutil.rmtree(cluster.project.stack, ignore_errors=True)
-    (root / "haop.toml").rename(root / "haop.toml.undone")
+    with suppress(FileNotFoundError):
+        (root / "haop.toml").rename(root / "haop.toml.undone")
     undone = root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
     state_file.sync_folder(undone)
     state_file.sync_folder(undone.parent)

@@ -19,7 +19,8 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
 from haop.model.service import State
-from haop.operations import declared, render
+from haop.operations import declared
+from haop.operations.apply import apply
 from haop.project import locks, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
@@ -252,8 +253,7 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     if spec.application.volumes:
         adopted_volume.create_missing(cluster)
     cluster.runtime.check(cluster.settings())
-    render.write(cluster.project, cluster.stack())
-    cluster.runtime.create(cluster.services(), progress.step)
+    apply(cluster, progress)
     _require_empty(cluster, [*spec.application.volumes])
     with _services_stopped_on_error(cluster):
         service = _best(services, request.target)

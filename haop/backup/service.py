@@ -16,6 +16,7 @@ from haop.model.health import SILENT_HOST, not_mounted
 from haop.model.hint import Hint, only_up
 from haop.model.service import Problem, Service, State
 from haop.operations import render
+from haop.operations.apply import apply
 from haop.system.progress import NO_PROGRESS
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
@@ -147,9 +148,8 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
         return
     _require_mounted(cluster, name)
     _refuse_move(cluster, name)
-    render.write(cluster.project, cluster.stack())
     service = cluster.services()[name]
-    cluster.runtime.create({name: service}, NO_PROGRESS.step)
+    apply(cluster, NO_PROGRESS, {name: service})
     cluster.runtime.start(service)
     try:
         yield

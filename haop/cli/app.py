@@ -12,7 +12,7 @@ from typing import Annotated, Any, cast
 import typer
 
 from haop import __version__
-from haop.cli import habits, json_output, options, screen, terminal, values
+from haop.cli import habits, json_output, opening, screen, terminal, values
 from haop.cli.help import HabitGroup
 from haop.docker import clients
 from haop.errors import HaopError
@@ -110,7 +110,7 @@ class RootGroup(HabitGroup):
             try:
                 return super().invoke(ctx)
             except HaopError as error:
-                options.lead_out(ctx, error)
+                opening.lead_out(ctx, error)
                 raise
 
 

@@ -1,7 +1,6 @@
 """Keeps a command in a copy of the project's folder from deleting or replacing the original's data and backups."""
 
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -9,7 +8,7 @@ from typing import Any
 from haop.backup.config import Archive
 from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.project import Project, load_applied, own_folder, peek
+from haop.project import Project, own_folder, peek
 from haop.project.record_file import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
@@ -37,26 +36,28 @@ _APPLY = {"up", "restart", "drill heal"}
 _START_NODES = {*_APPLY, "switchover", "failover", "drill alert"}
 
 
-def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> None:
-    """Raise `Refused` if the command would destroy something of a cluster whose own folder is elsewhere."""
+def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> Path | None:
+    """Returns the cluster's own folder, if the command needs to know it.
+
+    Raises:
+        Refused: the command would destroy something of a cluster whose own folder is elsewhere.
+    """
     project, destroys = cluster.project, _destroys(command, parameters)
     if project.spec.hosts or not (destroys or command in _ERASE_ORIGINS | _START_NODES):
-        return
+        return None
     try:
         own = own_folder.find(project, _origins(cluster))
     except Damaged:
         if destroys or parameters.get("prune"):
             raise
-        return  # it must not prevent a start or a failover
+        return None  # it must not prevent a start or a failover
     if own and own != project.root and (destroys or _start_destroys(cluster, own, command, parameters)):
         raise Refused(
             f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
             hint=f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
             "Only if this folder is the original's next release, and may delete its data: haop join --take-over",
         )
-    if own and not any(parameters.get(name) for name in _HARMLESS_WITH):
-        with suppress(OSError, Damaged):  # the command may be about to free a full disk
-            own_folder.remember(project, own)
+    return own
 
 
 def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
@@ -75,7 +76,7 @@ def _start_destroys(cluster: Cluster, own: Path, command: str, parameters: Mappi
 
 
 def _shortens_retention(project: Project, own: Path) -> bool:
-    running = load_applied(project.root) or peek(own)
+    running = peek(own)
     before, after = (each and each.spec.sidecars.get(Archive.name) for each in (running, project))
     if not (isinstance(before, Archive) and isinstance(after, Archive)) or after.keep_seconds is None:
         return False

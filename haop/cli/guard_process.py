@@ -78,7 +78,7 @@ def main(folder: Path) -> None:
     try:
         if folder.parent != placement.HOMES:
             privileges.become_owner(folder, (folder / project.CONFIG).resolve())
-        found = project.load_applied(folder) or project.load(folder)
+        found = project.load_for_guard(folder)
         if found.is_applied and found.spec.guard_is_service and not own_container.is_service(found):
             raise Refused("the guard of this cluster is a service of its stack", hint="haop guard uninstall")
         watch(found)

@@ -25,7 +25,7 @@ _NOTIFIER_SECONDS = 20.0  # the container asks every few seconds
 
 def main(folder: Path) -> None:
     logging.basicConfig(format="%(message)s")
-    cluster = Cluster.of(project.load_applied(folder) or project.load(folder))
+    cluster = Cluster.of(project.load_for_guard(folder))
     spec, pages = cluster.project.spec, server.Pages(Sampler(cluster))
     notifiers: list[Notifier] = []
 

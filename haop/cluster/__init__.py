@@ -22,7 +22,7 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 from haop.postgres.accounts import Accounts
 from haop.postgres.connection import BoundedConnection
-from haop.project import CONFIG, ENV, Project, Secrets
+from haop.project import CONFIG, ENV, Edit, Project, Secrets, loading
 from haop.runtimes.base import Runtime
 
 EngineFactory: TypeAlias = Callable[[Project, Secrets, Runtime, Accounts], Engine]
@@ -71,6 +71,14 @@ class Cluster:
             project, secrets, accounts, runtime, ENGINES[project.spec.engine](project, secrets, runtime, accounts)
         )
 
+    def edited(self, *edits: Edit) -> "Cluster":
+        """With haop's own changes of its files, for `apply`. Raises `BadConfiguration` if the result is not valid."""
+        return Cluster.of(loading.edited(self.project, *edits))
+
+    def in_its_role(self) -> "Cluster":
+        """With the same configuration, after it has begun or ceased to be a follower."""
+        return Cluster.of(loading.evaluated(self.project))
+
     @property
     def deployment(self) -> Deployment:
         return self.project.spec.deployment
@@ -103,7 +111,7 @@ class Cluster:
             secrets=self.secrets.values,
             authority=ca_file.read_text(encoding="utf-8") if ca_file.exists() else "",
             require_tls=spec.require_tls,
-            config=self.project.source / CONFIG,
+            text_of=self.project.text,
             tls=self.project.tls,
             certify=partial(_certificate, self.project.tls),
         )

@@ -104,7 +104,7 @@ def _basis(own: _Locks) -> _Basis:
                 roles[node.name] = node.server.role, node.server.timeline if node.server.role is Role.PRIMARY else 0
     for name in (CONFIG, ENV):
         with suppress(OSError):
-            files[name] = (project.root / name).read_bytes()
+            files[name] = (project.source / name).read_bytes()
     commands = (event for event in project.newest_events() if event.action.partition(" ")[0] not in _HARMLESS)
     return _Basis(roles, relation.stage_of(project.records), next(commands, None), files)
 

@@ -34,9 +34,9 @@ class Feature:
         """The placement, without what the feature cannot have on this machine. With `progress` it may take a while."""
         return placement
 
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
-        """Called first by `haop up`. True: it has changed `haop.toml` or `.env`, and is called again with them."""
-        return False
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
+        """Before `haop up`: the cluster, with the edits that follow from what has changed around it."""
+        return cluster
 
     def before_up(self, cluster: Cluster) -> None:
         """Raise `Refused` if the feature could not start. Changes nothing."""

@@ -47,7 +47,9 @@ def target(
     spec, runtime = cluster.project.spec, cluster.runtime
     if network and not spec.deployment.has_service_network:
         raise Refused(f"the {spec.runtime} runtime has no network of its own", hint="use --from host")
-    ca_file = cluster.project.tls / "ca.crt"
+    ca_file = cluster.project.authority / "ca.crt"
+    if not ca_file.exists():
+        ca_file = cluster.project.tls / "ca.crt"
     ca = _MOUNTED_CA if network else str(ca_file)
     database, role = of or (spec.database, spec.owner)
     return Target(

@@ -59,9 +59,9 @@ class EndpointFeature(Feature):
         running.provide_service(cluster, only_here=True)
         network.join(cluster)
 
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
         network.reclaim(cluster)
-        return False
+        return cluster
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Wait until the endpoint leads to the primary, also on an older timeline after a reinstatement."""

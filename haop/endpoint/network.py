@@ -19,7 +19,7 @@ from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
-from haop.project import CONFIG, ENV, Project, load, moved
+from haop.project import CONFIG, Project, applied, load, moved
 from haop.system import state_file
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -173,7 +173,7 @@ def _compose(cluster: Cluster, *arguments: str) -> None:
     assert endpoint
     helpers.ensure_network(cluster.runtime.guests.local, str(endpoint.network))
     state_file.replace(_file(cluster), json.dumps(_document(cluster, endpoint), indent=1).replace("$", "$$"))
-    Compose(_file(cluster), cluster.project.root / ENV).run(*arguments, report=lambda _line: None)
+    Compose(_file(cluster), applied.env_path(cluster.project)).run(*arguments, report=lambda _line: None)
 
 
 def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:

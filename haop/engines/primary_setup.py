@@ -139,8 +139,8 @@ def _reset_password(nodes: Nodes, refusing: Sequence[Unreachable]) -> bool:
     """Whoever may change the nodes' files, and has the key of their authority, needs no password."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
-    admin, tls = replace(nodes.accounts.admin, user=SUPERUSER), nodes.project.tls  # older data may lack haop's own
-    if not (nodes.spec.deployment.has_service_network and (tls / "ca.key").exists()):
+    admin, tls = replace(nodes.accounts.admin, user=SUPERUSER), nodes.project.authority  # older data lack haop's own
+    if not (nodes.spec.deployment.has_service_network and nodes.project.uses_folder and (tls / "ca.key").exists()):
         return False
     login = replace(admin, database="template1", certificate=tls / f"{admin.user}.crt")
     with ExitStack() as undo, suppress(DeadlineExceeded):

@@ -54,7 +54,7 @@ class Link(Sidecar):
     def service(self, context: SidecarContext) -> Service:
         """It has `haop.toml` and `.env` for the other machine, which must be able to go on without this one."""
         user, password = admin_of(context.secrets)
-        files = {name: context.config.with_name(name).read_bytes().decode() for name in (CONFIG, ENV)}
+        files = {name: context.text_of(name) for name in (CONFIG, ENV)}
         settings = {"nodes": context.nodes, "user": user, "password": password, "files": files}
         return Service(
             name=self.name,

@@ -1,13 +1,13 @@
 """Takes the source's changes of `haop.toml` and `.env` into a follower's files. What differs here on purpose stays."""
 
-import stat
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeAlias
 
 from haop.follow import stored
 from haop.follow.config import TABLE
-from haop.project import CONFIG, ENV, Project, env_file, toml_text
-from haop.system import state_file
+from haop.project import CONFIG, ENV, Edit, Project, env_file, relation, toml_text
 
 _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself
 
@@ -17,14 +17,14 @@ _OWN = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("",
 
 def changes(project: Project) -> list[str]:
     """The names of the keys that the source has changed since they were last taken."""
-    return _changes(project, *(stored.read(project.records, name) for name in (stored.BASE, stored.THEIRS)))
+    return _changes(project, *(stored.read(project.records, name) for name in (relation.BASE, relation.THEIRS)))
 
 
 def note_agreement(project: Project) -> None:
     """Once both machines have a value, it no longer counts as this one's own change."""
-    base, theirs = (stored.read(project.records, name) for name in (stored.BASE, stored.THEIRS))
+    base, theirs = (stored.read(project.records, name) for name in (relation.BASE, relation.THEIRS))
     if theirs and base != theirs and not _changes(project, base, theirs):
-        stored.write(project.records, stored.BASE, theirs)
+        stored.write(project.records, relation.BASE, theirs)
 
 
 def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:
@@ -36,20 +36,26 @@ def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str
     return [*names, *_changed_variables(base[ENV], own[ENV], theirs[ENV])]
 
 
-def take(project: Project) -> list[str]:
-    """Write these changes; returns their names. Safe to repeat.
+@dataclass(frozen=True, slots=True)
+class Pending:
+    """These changes, as edits."""
 
-    Raises:
-        Refused: `haop.toml` has a form that haop cannot change; `.env` is written nevertheless.
-    """
-    base, theirs = (stored.read(project.records, name) for name in (stored.BASE, stored.THEIRS))
-    if names := changes(project):
-        own = _files(project)
-        _write(project, ENV, merged_variables(base[ENV], own[ENV], theirs[ENV]))
-        _write(project, CONFIG, merged(base[CONFIG], own[CONFIG], theirs[CONFIG]))
-    if theirs:
-        stored.write(project.records, stored.BASE, theirs)
-    return names
+    names: list[str]
+    variables: Edit
+    settings: Edit
+    theirs: Mapping[str, str] = field(repr=False)
+
+    def note_applied(self, project: Project) -> None:
+        stored.write(project.records, relation.BASE, self.theirs)
+
+
+def pending(project: Project) -> Pending | None:
+    """None if there is nothing to take."""
+    base, theirs = (stored.read(project.records, name) for name in (relation.BASE, relation.THEIRS))
+    if not (names := _changes(project, base, theirs)):
+        return None
+    variables = Edit(ENV, partial(merged_variables, base[ENV], theirs=theirs[ENV]))
+    return Pending(names, variables, Edit(CONFIG, partial(merged, base[CONFIG], theirs=theirs[CONFIG])), theirs)
 
 
 def merged(base: str, own: str, theirs: str) -> str:
@@ -107,10 +113,4 @@ def _flattened(table: Mapping[str, Any], name: str) -> Iterator[tuple[_Key, Any]
 
 
 def _files(project: Project) -> dict[str, str]:
-    return {name: (project.source / name).read_bytes().decode() for name in (CONFIG, ENV)}
-
-
-def _write(project: Project, name: str, text: str) -> None:
-    path = (project.root / name).resolve()
-    if path.read_bytes().decode() != text:
-        state_file.replace(path, text, mode=stat.S_IMODE(path.stat().st_mode))
+    return {name: project.text(name) for name in (CONFIG, ENV)}

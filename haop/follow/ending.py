@@ -3,6 +3,7 @@
 import logging
 from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
@@ -13,13 +14,14 @@ from haop.model.config.sidecar import LINK
 from haop.model.settings import FOLLOWER
 from haop.operations import up
 from haop.postgres import replication
-from haop.project import Project, config_file, load, relation, toml_text
+from haop.project import CONFIG, Edit, Project, config_file, relation, toml_text
 from haop.project.audit import audited
 from haop.project.relation import Relation, Report, Stage
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
+_WITHOUT_TABLE = Edit(CONFIG, partial(toml_text.without_table, table=TABLE))
 
 
 def question(own: Relation) -> str:
@@ -46,7 +48,7 @@ def end(cluster: Cluster, progress: Progress) -> bool:
     return is_told
 
 
-def remove(cluster: Cluster) -> None:
+def remove(cluster: Cluster) -> Cluster:
     """On a source: remove the link, the slots, the table and the record. Safe to repeat."""
     cluster.runtime.remove(LINK)
     for node in cluster.engine.observe().reachable:
@@ -56,6 +58,7 @@ def remove(cluster: Cluster) -> None:
         ):  # `haop doctor` finds one that is left
             wait_until(lambda: replication.drop_slot(session, FOLLOWER), deadline=15, waiting_for="the slot to be free")
     _forget(cluster.project)
+    return cluster.edited(_WITHOUT_TABLE)
 
 
 def after_deletion(project: Project) -> None:
@@ -64,11 +67,11 @@ def after_deletion(project: Project) -> None:
         is_told = _tell(project, own)
         if not is_told and own.stage is Stage.FOLLOWER and own.peer_certificate:
             _LOG.warning("%s was not reached, and may keep WAL for this follower; there: haop follow --stop", own.peer)
-    _forget(load(project.root))
+    _forget(project)
 
 
 def _forget(project: Project) -> None:
-    config_file.write(project, toml_text.without_table(config_file.read(project), TABLE))
+    config_file.save_edits(replace(project, edits=(_WITHOUT_TABLE,)))
     relation.forget(project.records)
 
 

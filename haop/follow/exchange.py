@@ -109,7 +109,7 @@ class Exchange:
             position=node.position if node else None,
             cloned=node.cloned if node else None,
             configuration=stored.digest(self._settings()["files"]),
-            known_configuration=stored.digest(stored.read(self._records, stored.THEIRS)),
+            known_configuration=stored.digest(stored.read(self._records, relation.THEIRS)),
             divergence=own.divergence,
             proved_at=own.proved_at,
         )
@@ -128,9 +128,9 @@ class Exchange:
         self._met_at = time.monotonic()
         with suppress(OSError), self._lock:
             if message["files"]:
-                stored.write(self._records, stored.THEIRS, message["files"])
+                stored.write(self._records, relation.THEIRS, message["files"])
             if (own.stage, theirs.stage) == (Stage.SOURCE, Stage.FOLLOWER):  # for the day on which it follows that one
-                stored.write(self._records, stored.BASE, stored.read(self._records, stored.THEIRS))
+                stored.write(self._records, relation.BASE, stored.read(self._records, relation.THEIRS))
         self._note(theirs=theirs, seen_at=time.time(), problem=None)
         self.publish()
 

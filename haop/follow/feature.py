@@ -33,16 +33,15 @@ _PAIR = "remove the table; haop follow on the other machine writes it"
 class FollowFeature(Feature):
     on_follower = True
 
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> bool:
-        """Remove what is left of a relation that the other machine has ended, or whose table was removed."""
+    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
+        """Remove what is left of a relation that `haop follow --stop` has ended, on either machine."""
         own = relation.read(cluster.project.records)
-        if not (own and own.stage is Stage.SOURCE and (own.is_ended or not cluster.project.spec.has_link)):
-            return False
+        if not (own and own.stage is Stage.SOURCE and own.is_ended):
+            return cluster
         from haop.follow import ending
 
         with progress.step(f"end the relation with {own.peer}"):
-            ending.remove(cluster)
-        return True
+            return ending.remove(cluster)
 
     def before_up(self, cluster: Cluster) -> None:
         spec = cluster.project.spec

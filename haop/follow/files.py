@@ -14,11 +14,11 @@ from haop.follow.config import TABLE
 from haop.follow.offer import Offer
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sizing import for_machine
-from haop.model.config.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Endpoint
 from haop.operations import sizing
 from haop.operations.init import free_ports
-from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, relation, toml_text
+from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, relation, toml_text
 from haop.project.relation import Relation
 from haop.system import state_file
 
@@ -59,9 +59,17 @@ def configuration(offer: Offer, place: Place) -> str:
     return _with_free_ports(text, spec, {place.source.port} if offer.machine == platform.node() else set())
 
 
+def with_image(text: str, name: str) -> str:
+    """A `haop.toml` whose nodes run that image."""
+    if node_image(specification(text)) == name:
+        return text
+    return toml_text.with_key(text, "compose", "image", name)
+
+
 def write(offer: Offer, place: Place, text: str, own: Relation) -> None:
     """Write the project. The record comes before `haop.toml`, so that the folder is never taken for a new cluster."""
     root = place.root
+    identity.release(root)
     originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
     for name in (CONFIG, ENV):
         (root / name).unlink(missing_ok=True)

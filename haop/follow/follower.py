@@ -1,7 +1,7 @@
 """`haop up` and `haop rebuild` on a follower, and `haop follow` on a former source."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -18,7 +18,8 @@ from haop.model.config.spec import node_image
 from haop.model.service import State
 from haop.model.text import size
 from haop.operations import placement, render, sizing, status
-from haop.project import Project, applied, load, relation
+from haop.operations.apply import apply
+from haop.project import Project, data_version, relation
 from haop.project.audit import audited
 from haop.project.relation import Contact
 from haop.system.progress import Progress, Work
@@ -41,7 +42,10 @@ def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status
         progress: reports each step.
         rebuild: replace the node's data by a new clone, once that is complete.
     """
-    cluster, outdated = prepare(cluster, progress)
+    return _start(*prepare(cluster, progress), progress, rebuild=rebuild)
+
+
+def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, rebuild: bool) -> status.Assessment:
     project, name = cluster.project, cluster.project.spec.nodes[0].name
     with audited(project, "rebuild" if rebuild else "up", node=name if rebuild else None):
         stop_resting(cluster)
@@ -61,26 +65,28 @@ def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status
             await_contact(project, _is_settled)
         if cluster.engine.observe().standbys:
             primary_setup.remember(project, cluster.secrets)
+            data_version.remember(project)
         cluster.engine.save_discarded_wal()
         render.remember_programs(project.whole)
     return status.observe(cluster)
 
 
-def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, list[str]]:
+def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str]]:
     """Apply the configuration, and start the link. Returns the cluster with it, and its outdated running services."""
-    if changes := configuration.take(cluster.project):
-        with progress.step(f"take over from the source: {', '.join(changes)}"):
-            cluster = Cluster.of(load(cluster.project.root))
+    if changes := configuration.pending(cluster.project):
+        with progress.step(f"take over from the source: {', '.join(changes.names)}"):
+            cluster = cluster.edited(changes.variables, changes.settings)
     cluster = placement.for_up(cluster, progress)
     project, runtime, hooks = cluster.project, cluster.runtime, features(of_follower=True)
     for feature in hooks:
         feature.before_up(cluster)
     runtime.check(cluster.settings())
     sizing.require_memory(project.spec)
-    render.write(project, cluster.stack())
-    applied.stage(project)
     services = cluster.services()
-    outdated = [*runtime.create(services, progress.step)]
+    cluster, outdated = apply(cluster, progress, services)
+    if changes:
+        changes.note_applied(project)
+    configuration.note_agreement(project)
     for name in (name for name in outdated if name in project.spec.sidecars and not services[name].supervises):
         runtime.stop(name)
         runtime.create({name: services[name]}, progress.step)
@@ -156,17 +162,16 @@ def _needs_restart(cluster: Cluster) -> bool:
     return False
 
 
-def turn_around(cluster: Cluster, progress: Progress) -> status.Assessment:
+def turn_around(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Make a superseded cluster the follower. Its node is rewound; if that is not possible, it is cloned."""
     project = cluster.project
     relation.update(project.records, lambda each: replace(each, stage=relation.Stage.FOLLOWER))
-    cluster, name = Cluster.of(load(project.root)), project.spec.nodes[0].name
+    cluster, outdated = prepare(cluster.in_its_role(), progress)
+    name = project.spec.nodes[0].name
     if not cluster.runtime.state(name).needs_rebuild:
         try:
-            assessment = up(cluster, progress)
+            return cluster, _start(cluster, outdated, progress, rebuild=False)
         except HaopError:
             if not cluster.runtime.state(name).needs_rebuild:
                 raise
-        else:
-            return assessment
-    return up(Cluster.of(load(project.root)), progress, rebuild=True)
+    return cluster, _start(cluster, outdated, progress, rebuild=True)

@@ -1,5 +1,6 @@
 """A follower whose source was upgraded: it is cloned with the new programs, and keeps its data until then."""
 
+from functools import partial
 from itertools import repeat
 from pathlib import PurePosixPath
 
@@ -8,7 +9,7 @@ from haop.follow import divergence, files, follower, jobs
 from haop.follow.offer import Offer
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.settings import FOLLOWER
-from haop.project import CONFIG, config_file, load, toml_text, with_document
+from haop.project import CONFIG, Edit, config_file, data_version, toml_text
 from haop.system.progress import Progress
 from haop.system.waiting import meanwhile
 
@@ -19,15 +20,15 @@ def is_needed(cluster: Cluster, offer: Offer) -> bool:
     return is_other_version or divergence.is_other_database(cluster, offer.system)
 
 
-def replace_data(cluster: Cluster, offer: Offer, text: str, progress: Progress) -> Cluster:
-    """Clone beside the node, which serves reads meanwhile. `text` is a `haop.toml` that names the new image."""
-    before, root = config_file.read(cluster.project), cluster.project.root
+def replace_data(cluster: Cluster, offer: Offer, image: str, progress: Progress) -> Cluster:
+    """Clone beside the node, which serves reads meanwhile. Returns the cluster with the new version and that image."""
     cluster, _ = follower.prepare(cluster, progress)  # the passwords of the source
-    postgres, image = files.specification(offer.files[CONFIG]).postgres, files.specification(text).compose.image
-    text = toml_text.with_key(config_file.read(cluster.project), "cluster", "postgres", postgres)
-    text = toml_text.with_key(text, "compose", "image", image) if image else text
-    new = Cluster.of(with_document(cluster.project, toml_text.parse(text)))
-    name, old = new.project.spec.nodes[0].name, files.specification(before)
+    postgres = files.specification(offer.files[CONFIG]).postgres
+    new = cluster.edited(
+        Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="postgres", value=postgres)),
+        Edit(CONFIG, partial(files.with_image, name=image)),
+    )
+    name, old = new.project.spec.nodes[0].name, cluster.project.spec
 
     with progress.step(f"clone the source with PostgreSQL {postgres}") as report:
 
@@ -44,8 +45,9 @@ def replace_data(cluster: Cluster, offer: Offer, text: str, progress: Progress) 
         environment = {"HAOP_OLD_DATA": str(PurePosixPath(paths.data).relative_to(paths.mount))}
         with jobs.started(new, name, "copy.sh", "swap", environment) as job:
             job.until()
-        config_file.write(cluster.project, text)
+        data_version.remember(new.project)
+        config_file.save_edits(new.project)
         cluster.runtime.containers(name).remove(name)
         if operations := cluster.engine.guard_operations:
             operations.forget()
-    return Cluster.of(load(root))
+    return new

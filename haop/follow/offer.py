@@ -6,6 +6,7 @@ import platform
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from haop import __version__
@@ -19,10 +20,10 @@ from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint, only_up
 from haop.operations import up
-from haop.operations.init import check_config
 from haop.postgres import replication
-from haop.project import CONFIG, ENV, STATE, applied, config_file, load, relation, toml_text, unfinished
+from haop.project import CONFIG, ENV, STATE, Edit, applied, relation, toml_text, unfinished
 from haop.project.audit import audited
+from haop.project.records import ADOPTION
 from haop.project.relation import Relation, Stage
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import Progress
@@ -119,7 +120,7 @@ def describe(cluster: Cluster) -> Offer:
         follower_certificate=own.peer_certificate if own else "",
         awaits_divergence=bool(own and own.awaits_divergence),
         client=_client(),
-        files=_files(project.root),
+        files=_files(cluster),
     )
 
 
@@ -136,9 +137,8 @@ def admit(
         raise Refused(f"port {port} is in use by {holder}", hint="free it; or repeat the command with --port")
     is_known, link = offer.follower_certificate == certificate, link_of(project.spec)
     peer = str(link.peer) if is_known and link and link.peer else offer.client and f"{offer.client}:{peer_port}"
-    before = config_file.read(project)
-    text = toml_text.with_table(before, TABLE, {"port": port, **({"peer": peer} if peer else {})})
-    check_config(text)
+    keys = {"port": port, "peer": peer} if peer else {"port": port}
+    linked = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=keys)))
     with audited(project, "follow --serve") as outcome:
         outcome.detail = f"admitted {machine} on port {port}"
         own = relation.read(project.records) or Relation(stage=Stage.SOURCE, peer=machine)
@@ -146,20 +146,19 @@ def admit(
             cluster.runtime.remove(LINK)
             relation.write_contact(project.records, None)
         own_certificate = channel.own_certificate(project.records)
-        config_file.write(project, text)
         own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
         relation.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
+        version = applied.version(project)
         try:
-            up.up(Cluster.of(load(project.root)), progress, declarations=False)
+            up.up(linked, progress, declarations=False)
         except Refused:
-            if not link:
-                config_file.write(project, before)
+            if not link and applied.version(project) == version:
                 relation.forget(project.records)
             raise
-    files = _files(project.root)
+    files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}
     if not is_known:
-        stored.write(project.records, stored.THEIRS, {})
-    return Admission(certificate=own_certificate, term=own.term, files={name: files[name] for name in (CONFIG, ENV)})
+        stored.write(project.records, relation.THEIRS, {})
+    return Admission(certificate=own_certificate, term=own.term, files=files)
 
 
 def stamp(root: Path) -> str:
@@ -176,6 +175,10 @@ def _client() -> str | None:
     return None
 
 
-def _files(root: Path) -> dict[str, str]:
-    paths = (path for pattern in _FILES for path in root.glob(pattern))
-    return {str(path.relative_to(root)): path.read_bytes().decode(errors="surrogateescape") for path in paths}
+def _files(cluster: Cluster) -> dict[str, str]:
+    """As they are applied: the folder may have other passwords than the data."""
+    files = dict(cluster.runtime.applied_files())
+    if (adoption := cluster.project.record_path(ADOPTION)).exists():
+        files[f"{STATE}/{ADOPTION}"] = adoption.read_bytes()
+    names = [name for name in files if any(map(Path(name).match, _FILES))]
+    return {name: files[name].decode(errors="surrogateescape") for name in names}

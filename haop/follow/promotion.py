@@ -21,8 +21,9 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import Reachable
-from haop.operations import outage, render, status, up
-from haop.project import Project, applied, intent, load, losses, relation, replacement
+from haop.operations import outage, status, up
+from haop.operations.apply import apply
+from haop.project import Project, config_file, intent, losses, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Contact, Relation, Stage
 from haop.system.progress import NO_PROGRESS, Progress
@@ -142,20 +143,25 @@ class _Outage(outage.Outage):
 
 
 def _run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
-    project = cluster.project
-    if relation.stage_of(project.records) is not Stage.SOURCE:
+    project, newer = cluster.project, cluster
+    is_source = relation.stage_of(project.records) is Stage.SOURCE
+    if chosen.way is not Way.TAKE_BACK and (not is_source or _was_follower(project)):
+        newer = _with_last_changes(cluster, progress)
+    if not is_source:
         with audited(project, COMMAND) as outcome:
             if chosen.way is Way.TAKE_BACK:
                 _take_back(cluster, chosen)
             else:
-                _promote(_with_passwords_that_work(cluster, progress), chosen, progress)
+                # The node has the passwords that it has replayed, which may be either.
+                _promote(cluster if newer is cluster or cluster.engine.observe().standbys else newer, chosen, progress)
+                _become_source(Cluster.of(project.whole))
             own = relation.read(project.records)
             outcome.detail = f"took the writes from {chosen.peer}"
             outcome.loss = "nothing" if own and own.is_lossless else f"the commits that only {chosen.peer} has"
-    cluster = Cluster.of(load(project.root))
+    cluster = newer.in_its_role()
+    config_file.save_edits(cluster.project)  # `haop up` may have to complete it
     is_unfinished = (replaced := replacement.read(project)) is not None and replaced.is_interrupted
     assessment = up.up(cluster, progress, lambda _plan: is_unfinished)
-    cluster = Cluster.of(load(project.root))
     if chosen.way is Way.PLANNED:
         with progress.step(f"wait for {chosen.peer} to follow"):
             follower.await_contact(cluster.project, _is_followed, 60)
@@ -240,15 +246,22 @@ def _claim(project: Project, before: Stage, seen: int, stage: Stage, term: int, 
     relation.update(project.records, claimed)
 
 
-def _with_passwords_that_work(cluster: Cluster, progress: Progress) -> Cluster:
-    """Take the source's last changes. The node has the passwords that it has replayed, which may be either."""
-    try:
-        changes = configuration.take(cluster.project)
-    except Refused as error:
-        with progress.step(f"go on without the source's last settings: {error.message}"):
-            changes = [error.message]
-    newer = Cluster.of(load(cluster.project.root)) if changes else cluster
-    return cluster if newer is cluster or cluster.engine.observe().standbys else newer
+def _was_follower(project: Project) -> bool:
+    """Whether the promotion of a follower was interrupted. Taking the writes back also leaves an intent."""
+    replaced = replacement.read(project)
+    return bool(replaced and replaced.by == COMMAND and replaced.is_interrupted and not intent.read(project))
+
+
+def _with_last_changes(cluster: Cluster, progress: Progress) -> Cluster:
+    """Settings that do not work here must not prevent the promotion, nor lose the source's passwords."""
+    if not (changes := configuration.pending(cluster.project)):
+        return cluster
+    with progress.step(f"take over from the source: {', '.join(changes.names)}"):
+        with tolerated("going on without the source's last settings", Refused):
+            return cluster.edited(changes.variables, changes.settings)
+        with tolerated("going on without the source's last passwords", Refused):
+            return cluster.edited(changes.variables)
+    return cluster
 
 
 def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
@@ -276,7 +289,6 @@ def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
         since = f", and has the commits up to {findings.moment(at)}" if (at := contact and contact.last_commit) else ""
         why = relation.PROMOTED_ALONE + since
         losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
-    _become_source(Cluster.of(load(project.root).whole))
 
 
 def _stop_source(cluster: Cluster, chosen: Plan, progress: Progress) -> bool:
@@ -325,9 +337,7 @@ def _become_source(whole: Cluster) -> None:
     for node in project.spec.nodes[1:]:
         if runtime.state(node.name).state is not State.ABSENT:
             if not runtime.containers(node.name).inspect(node.name):
-                render.write(project, whole.stack())
-                applied.stage(project)
-                runtime.create({node.name: whole.services()[node.name]}, NO_PROGRESS.step)
+                apply(whole, NO_PROGRESS, {node.name: whole.services()[node.name]})
             if whole.engine.role_on_disk(node.name):  # its volume may be empty
                 runtime.data.fence(node.name)
                 runtime.data.readmit(node.name, rebuild=True)

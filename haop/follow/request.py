@@ -61,7 +61,8 @@ def run(
         operator.confirm_in_person(f"Delete the data on this machine, and follow {plan.remote.host}?")
     else:
         operator.confirm(f"Follow {plan.remote.host}?")
-    cluster = open_locked(setup.write_project(plan, operator).root)
+    setup.write_project(plan, operator)
+    cluster = open_locked(plan.place.root)
     _keep_divergence(cluster, operator)
     return setup.run(cluster, plan, operator)
 
@@ -102,8 +103,7 @@ def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tupl
         _keep_divergence(cluster, operator)
         operator.tell(plan.lines)
         operator.confirm(f"Follow {own.peer}?")
-    assessment = follower.turn_around(cluster, operator)
-    return Cluster.of(project.load(plan.root)), assessment
+    return follower.turn_around(cluster, operator)
 
 
 def _relation(found: project.Project) -> Relation | None:

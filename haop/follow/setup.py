@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path, PurePosixPath
 
 from haop import __version__
@@ -27,8 +28,19 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.server import Role
 from haop.model.service import Endpoint
 from haop.model.text import size
-from haop.operations import placement, render, status
-from haop.project import CONFIG, ENV, STATE, Project, applied, config_file, load, records_of, relation, toml_text
+from haop.operations import placement, status, wishes
+from haop.operations.apply import apply
+from haop.project import (
+    CONFIG,
+    ENV,
+    STATE,
+    Edit,
+    identity,
+    load,
+    records_of,
+    relation,
+    toml_text,
+)
 from haop.project.audit import audited
 from haop.project.record_file import converted
 from haop.project.relation import Relation, Stage
@@ -84,28 +96,30 @@ def plan(url: str, start: Path, port: int | None, progress: Progress) -> Plan:
         place = Place(root=root, name=name, source=source, copy=copy)
         text = files.configuration(offer, place)
         _require_empty_volume(docker, files.specification(text))
+        is_clone, deletes_data = True, False
     else:
         project = load(root)
+        if not wishes.problem(project):
+            project = wishes.read(project).project
         place = Place(root=root, name=project.spec.name, source=source, copy=None)
-        text = toml_text.with_table(config_file.read(project), "follow", {"peer": str(source)})
-    made = Plan(remote=remote, offer=offer, place=place, text=text, is_new=is_new)
-    if is_clone := is_new or new_data.is_needed(Cluster.of(load(root)), offer):
-        made = replace(made, deletes_data=not is_new and spec.postgres <= load(root).spec.postgres)
+        text = _with_peer(project.config, source)
+        is_clone = new_data.is_needed(Cluster.of(project), offer)
+        deletes_data = is_clone and spec.postgres <= project.spec.postgres
+    made = Plan(remote=remote, offer=offer, place=place, text=text, is_new=is_new, deletes_data=deletes_data)
     return replace(
         made, lines=tuple(_lines(made, _require_disk(docker, made) if is_clone else None, is_clone=is_clone))
     )
 
 
-def write_project(chosen: Plan, progress: Progress) -> Project:
+def write_project(chosen: Plan, progress: Progress) -> None:
     """Get the image, and write the files of a new follower."""
     own = Relation(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
     if chosen.is_new:
-        files.write(chosen.offer, chosen.place, _with_image(chosen.text, _provide_image(chosen, progress)), own)
+        files.write(chosen.offer, chosen.place, files.with_image(chosen.text, _provide_image(chosen, progress)), own)
         base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
-        stored.write(chosen.place.root / STATE, stored.BASE, base)
+        stored.write(chosen.place.root / STATE, relation.BASE, base)
     elif not relation.read(records := records_of(chosen.place.root)):
         relation.write(records, own)
-    return load(chosen.place.root)
 
 
 def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
@@ -117,28 +131,26 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
     root, name = cluster.project.root, cluster.project.spec.nodes[0].name
     with audited(cluster.project, "follow") as outcome:
         outcome.detail = chosen.remote.url
-        if not chosen.is_new:
-            config_file.write(cluster.project, chosen.text)
-        cluster = placement.for_up(Cluster.of(load(root)), progress)
+        cluster = cluster.edited(Edit(CONFIG, partial(_with_peer, source=chosen.place.source)))
+        cluster = placement.for_up(cluster, progress)
         require_guard_service(cluster)
         if cluster.engine.role_on_disk(name) is None:
             _prepare_promotion(Cluster.of(cluster.project.whole), progress)
-        _pair(Cluster.of(load(root)), chosen, progress)
-        cluster = Cluster.of(load(root))
-        text = _with_image(config_file.read(cluster.project), _provide_image(chosen, progress))
+        _pair(cluster, chosen, progress)
+        image = _provide_image(chosen, progress)
         if new_data.is_needed(cluster, chosen.offer):
             relation.update(cluster.project.records, lambda own: replace(own, stage=Stage.FOLLOWER))
-            cluster = new_data.replace_data(Cluster.of(load(root)), chosen.offer, text, progress)
+            cluster = new_data.replace_data(cluster.in_its_role(), chosen.offer, image, progress)
         else:
-            config_file.write(cluster.project, text)
-        assessment = follower.turn_around(Cluster.of(load(root)), progress)
+            cluster = cluster.edited(Edit(CONFIG, partial(files.with_image, name=image)))
+        cluster, assessment = follower.turn_around(cluster, progress)
         if (state := Record.read(root)) and state.override:
             with (
                 tolerated("a promotion may fail to start the adopted service"),
                 progress.step(f"create the service {state.override.service}"),
             ):
                 application.create(state.override.project, state.override.service)  # a promotion starts it
-    return Cluster.of(load(root)), assessment
+    return cluster, assessment
 
 
 def _folder(start: Path, spec: ClusterSpec, original: Record | None) -> Path:
@@ -158,7 +170,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
     """
     if stamp(root) == offer.stamp:
         raise Refused(f"{root} is the source's own folder", hint="run haop follow on the second machine, in a copy")
-    if not (root / CONFIG).exists():
+    if not (root / CONFIG).exists() and identity.folder_of(records_of(root)) != root:
         if taken := [name for name in (".env", "stack") if (root / name).exists() and not (root / STATE).is_dir()]:
             raise Refused(f"{root} already has a {taken[0]}", hint="name another folder; haop does not overwrite it")
         return True
@@ -285,8 +297,8 @@ def _is_same(docker: Containers, name: str, image: Image) -> bool:
     return found is not None and found.layers == image.layers
 
 
-def _with_image(text: str, name: str) -> str:
-    return text if node_image(files.specification(text)) == name else toml_text.with_key(text, "compose", "image", name)
+def _with_peer(text: str, source: Endpoint) -> str:
+    return toml_text.with_table(text, "follow", {"peer": str(source)})
 
 
 def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
@@ -297,9 +309,7 @@ def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
     for archive in archives(project.spec.sidecars).values():
         helpers.ensure_folder(docker, node_image(project.spec), archive.repository)
     runtime.check(whole.settings())
-    render.write(project, whole.stack())
-    applied.stage(project)
-    runtime.create(whole.services(), progress.step)
+    apply(whole, progress)
 
 
 def _pair(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
@@ -310,7 +320,7 @@ def _pair(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
         admitted = converted(
             remote.ask(request | {"port": chosen.place.source.port, "peer_port": link.port}, report), Admission
         )
-    stored.write(records, stored.THEIRS, admitted.files)
+    stored.write(records, relation.THEIRS, admitted.files)
     facts = {"peer_certificate": admitted.certificate, "term": admitted.term, "url": remote.url}
     relation.update(records, lambda own: replace(own, peer=remote.host, is_ended=False, **facts))  # type: ignore[arg-type]
     problems = []

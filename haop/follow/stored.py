@@ -9,9 +9,6 @@ from pathlib import Path
 from haop.project import relation
 from haop.system import state_file
 
-THEIRS = "theirs.json"  # the newest ones
-BASE = "base.json"  # those that this machine's own files were last compared with
-
 
 def read(records: Path, name: str) -> dict[str, str]:
     """The texts by their file names; none if they are not stored."""

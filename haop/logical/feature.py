@@ -9,14 +9,14 @@ from haop.agent.slots import INTERVAL_SECONDS, Keeper, Server, next_record, only
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback, Promotion, Switch
-from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.errors import BadConfiguration, DeadlineExceeded, HaopError, Refused
 from haop.logical import findings
 from haop.logical.watcher import keeper_settings
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.postgres.connection import connected, query
-from haop.project import Project, replacement
+from haop.project import Project, peek, replacement
 from haop.project.audit import record
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -49,11 +49,19 @@ def _keep_once(cluster: Cluster) -> None:
             slots.keep(record_now=True)
 
 
+def _was_logical(project: Project) -> bool:
+    """A cluster of an earlier release has no applied copy; `stack/` has what it runs."""
+    with suppress(BadConfiguration):
+        if (running := peek(project.root)) and running.is_applied and running.spec.logical:
+            return True
+    rendered = project.stack / "postgresql.conf"
+    return rendered.exists() and b"wal_level = 'logical'" in rendered.read_bytes()
+
+
 class LogicalFeature(Feature):
     def before_up(self, cluster: Cluster) -> None:
         """Refuse to turn logical replication off while there are slots."""
-        before = cluster.project.stack / "postgresql.conf"
-        if cluster.project.spec.logical or not before.exists() or b"wal_level = 'logical'" not in before.read_bytes():
+        if cluster.project.spec.logical or not _was_logical(cluster.project):
             return
         for node in cluster.engine.observe().reachable:
             with connected(node.endpoint, cluster.accounts.admin) as connection:

@@ -9,6 +9,7 @@ from typing import ClassVar, Self
 
 from haop.guard.config import image, time_scale
 from haop.model.authentication import ADMIN_KEY, EXPORTER, admin_of, derived_password
+from haop.model.config import reading
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec
@@ -96,7 +97,7 @@ class Notify(Sidecar):
             files |= {name: (context.tls / name).read_text(encoding="utf-8") for name in CLIENT_FILES}
             files |= {
                 "heartbeat": context.secrets.get(HEARTBEAT, ""),
-                "haop.toml": context.config.read_text(encoding="utf-8-sig"),
+                "haop.toml": reading.plain(context.text_of("haop.toml")),
                 "env.json": json.dumps({key: context.secrets[key] for key in _KEYS}),
                 "admin": context.secrets.get(ADMIN_KEY, ""),
                 "name": f"{self.name} {self.host or ''}",

@@ -9,6 +9,7 @@ from typing import Any
 from haop.backup.config import Archive, Offsite
 from haop.errors import Refused
 from haop.model.authentication import ADMIN_KEY
+from haop.model.config import reading
 from haop.model.config.drills import Objectives
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PORT, ProxySpec
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
@@ -165,7 +166,7 @@ def _repository(archive: Archive, new: ClusterSpec, *, is_only_copy: bool) -> di
 
 def _environment(old: Project, new: str) -> str:
     """The new `.env` with the old values of haop's keys. An application's secrets stay here: each host gets it."""
-    source = (old.root / ENV).read_text(encoding="utf-8-sig")
+    source = reading.plain(old.text(ENV))
     known = env_file.values(source).keys() - {"CLUSTER_ID"}
     offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()
     keys = (*env_file.values(new), ADMIN_KEY, *offsite, NOTIFY_URLS, HEARTBEAT)

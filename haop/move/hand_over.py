@@ -20,6 +20,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
 from haop.move import services
 from haop.operations import outage, render, status, up
+from haop.operations.apply import apply
 from haop.postgres import examine
 from haop.postgres.connection import connected
 from haop.project import CONFIG, guard_hold, intent, moved, replacement
@@ -185,8 +186,8 @@ def _hand_over(
     _stop_edited_copy(new, progress)
     with runtime.reverse_tunnel(endpoint) as reachable:
         moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
-        render.write(new.project, new.stack())
-        _admit(old, new, progress)
+        apply(new, progress, new.engine.services())
+        _admit(old, new)
         new_engine.follow(progress)
         services.begin_offsite_line(old, new)
         _require_same_collations(new)
@@ -224,13 +225,12 @@ def _stop_edited_copy(new: Cluster, progress: Progress) -> None:
                 new.runtime.stop(node.name)
 
 
-def _admit(old: Cluster, new: Cluster, progress: Progress) -> None:
+def _admit(old: Cluster, new: Cluster) -> None:
     """Let the copy connect. Containers reach a host that is this machine from their own network, others through NAT."""
     if not isinstance(old.runtime, HostsRuntime) or not (hosts := old.project.spec.hosts):
         return
     addresses = {address for host in hosts.machines for address in ssh.resolved(host.address)}
     if new.deployment.has_service_network and ssh.routed(addresses) & addresses:
-        new.runtime.create(new.services(), progress.step)
         old.runtime.admit(new.runtime.containers(new.project.spec.nodes[0].name).subnets(new.project.spec.name))
     else:
         old.runtime.admit()

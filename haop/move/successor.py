@@ -1,10 +1,10 @@
 """The project of the cluster that replaces the old one."""
 
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import reduce
+from functools import partial, reduce
 from pathlib import Path
 
 from haop.adoption import hand_over as service
@@ -17,7 +17,7 @@ from haop.move import configuration, image, services
 from haop.move.hand_over import primary_of
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, write_project
-from haop.project import CONFIG, Project, config_file, load, moved, relation, toml_text
+from haop.project import CONFIG, Edit, Project, config_file, load_folder, loading, moved, relation, toml_text
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -50,7 +50,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
     files, invalid = dict[str, str](), dict[str, str]()
     if (folder / CONFIG).exists():
-        project = load(folder)
+        project = load_folder(folder)
         _require_successor(project, old, options)
         if options.hosts:
             with suppress(Refused):  # these options need not work without the operator's edits
@@ -69,8 +69,8 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     state_file.make_folder(project.tls)
     for name in _CA_FILES:
         if not (project.tls / name).exists():
-            state_file.replace(project.tls / name, (old.project.tls / name).read_bytes(), mode=0o600)
-    return Successor(project, config_file.read(project) == files.get(CONFIG), {**configuration.REASONS, **invalid})
+            state_file.replace(project.tls / name, (old.project.authority / name).read_bytes(), mode=0o600)
+    return Successor(project, project.config == files.get(CONFIG), {**configuration.REASONS, **invalid})
 
 
 def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
@@ -89,15 +89,21 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
             hint = f"correct that, or remove [{table}] from {path}; then repeat the command"
             raise Refused(f"[{table}] cannot run on the hosts: {reason}", hint=hint)
         return new
-    text = config_file.read(new.project)
     may_choose = Archive.name not in failed and not moved.arrival(new.project)
     if may_choose and (taken := services.occupied_repository(cluster)):
         unique = f"{taken.rstrip('/')}-{cluster.secrets.cluster_id[:8]}"
-        state_file.replace(path, toml_text.with_key(text, Archive.name, "repository", unique), mode=0o644)
-        return prepare(old, replace(new, project=load(new.project.root)), progress)
-    state_file.replace(path, reduce(toml_text.without_table, failed, text), mode=0o644)
+        edit = partial(toml_text.with_key, table=Archive.name, key="repository", value=unique)
+        return prepare(old, replace(new, project=_saved(new.project, edit)), progress)
+    project = _saved(new.project, lambda text: reduce(toml_text.without_table, failed, text))
     reasons = {table: f"commented out, because it cannot run on the hosts: {why}" for table, why in failed.items()}
-    return replace(new, project=load(new.project.root), reasons={**new.reasons, **reasons})
+    return replace(new, project=project, reasons={**new.reasons, **reasons})
+
+
+def _saved(project: Project, change: Callable[[str], str]) -> Project:
+    """The operator reads the file before the move."""
+    project = loading.edited(project, Edit(CONFIG, change))
+    config_file.save_edits(project)
+    return project
 
 
 def _require_free_name(name: str) -> None:
@@ -112,7 +118,7 @@ def _require_successor(project: Project, old: Cluster, options: InitOptions) -> 
     same = project.spec.hosts and project.secrets().admin_password == old.secrets.admin_password
     for name in _CA_FILES:
         known = project.tls / name
-        same = same and (not known.exists() or known.read_bytes() == (old.project.tls / name).read_bytes())
+        same = same and (not known.exists() or known.read_bytes() == (old.project.authority / name).read_bytes())
     if not same:
         raise Refused(f"{project.root} has another cluster", hint="name a folder that does not exist yet")
     if options.hosts and project.spec.hosts and hosts_spec(options).machines != project.spec.hosts.machines:

@@ -9,6 +9,7 @@ from haop.model import external_files
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
+from haop.operations import render, wishes
 from haop.project import Project, guard_hold, intent, losses, moved, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Stage
@@ -24,6 +25,8 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
         Refused: an adopted volume would be kept, but without the newest data; or a removed container has data outside
             its volume.
     """
+    if cluster.project.spec.hosts and cluster.project.is_applied:  # Compose removes what its files name
+        render.write_stack(cluster, progress)
     with guard_hold.hold(cluster.project):
         return _down(cluster, progress, volumes=volumes, report=report)
 
@@ -72,7 +75,7 @@ def deletion_question(project: Project) -> str:
         Refused: `haop.toml` or `.env` cannot be used.
     """
     kept = ", ".join(project.spec.application.volumes.values())
-    if project.is_applied:  # this folder may be a copy, which is about to become another cluster
+    if wishes.problem(project):  # this folder may be a copy, which is about to become another cluster
         raise Refused("data are deleted only with a valid haop.toml and .env", hint="correct them, or: haop join")
     exception = f", except the adopted volume {kept}" if kept else ""
     if backups := [str(each.wal.parent) for each in project.spec.sidecars.values() if each.wal]:

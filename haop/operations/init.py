@@ -22,7 +22,7 @@ from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
 from haop.operations import render, sizing
 from haop.postgres.binaries import INSTALL_WHEEL, installations
-from haop.project import CONFIG, ENV, STATE, Project, env_file, load, rendering, toml_text
+from haop.project import CONFIG, ENV, STATE, Project, env_file, identity, load_folder, rendering, toml_text
 from haop.runtimes.hosts import ssh
 from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
@@ -81,7 +81,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     except OSError as error:
         raise Refused(f"cannot read {folder}: {error.strerror}", hint="choose another folder") from error
     if present:
-        return InitResult(load(folder), created=False)
+        return InitResult(load_folder(folder), created=False)
     _check_database(options.database)
     if options.bindir and options.runtime == "compose":
         raise Refused("--pg-bindir works only with --runtime local", hint="omit --pg-bindir, or use --runtime local")
@@ -97,7 +97,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     project = write_project(folder, files, Protection() if spec.hosts else options.protection)
     project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes")
     render.refresh(Cluster.of(project))
-    return InitResult(load(folder), created=True, runtime_reason=chosen.reason if chosen else None)
+    return InitResult(load_folder(folder), created=True, runtime_reason=chosen.reason if chosen else None)
 
 
 def with_protection(files: Mapping[str, str], protection: Protection, hosts: HostsSpec = NO_HOSTS) -> dict[str, str]:
@@ -138,13 +138,14 @@ def write_project(folder: Path, files: dict[str, str], protection: Protection | 
     missing = [path for path in (folder, *folder.parents) if not path.exists()]
     try:
         state_file.make_folder(folder, mode=0o777)
+        identity.release(folder)
         _write_new(folder, files)
     except OSError as error:
         for path in missing:
             with suppress(OSError):
                 path.rmdir()
         raise Refused(f"cannot write to {folder}: {error.strerror}", hint="choose a folder that is yours") from error
-    return load(folder)
+    return load_folder(folder)
 
 
 def specification(folder: Path, options: InitOptions, runtime: str) -> ClusterSpec:

@@ -13,13 +13,14 @@ from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.config.table import nearest
 from haop.model.hint import Hint
-from haop.operations import render
-from haop.project import CONFIG, ENV, Project, applied, certificates, cluster_id, load, moved
+from haop.operations import render, wishes
+from haop.project import CONFIG, ENV, Project, applied, certificates, cluster_id, load, load_folder, migration, moved
 from haop.project.audit import record
 from haop.runtimes.compose import applied_volume
 from haop.runtimes.hosts import shared_files
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.runtimes.hosts.stack import HostStack
+from haop.system import state_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +47,14 @@ def join(folder: Path, name: str | None = None) -> Joined:
     root = None
     with suppress(Refused):
         root = projects.find(folder)
-    found = load(root) if root and (root / CONFIG).exists() else projects.load_applied(root) if root else None
+    found = _project(root) if root else None
     if found and name not in {None, found.spec.name}:
         raise Refused(f"{found.root} is the project of {found.spec.name}, not of {name}", hint="choose another folder")
+    if found and found.spec.hosts and found.is_applied:
+        state_file.replace(found.root / CONFIG, found.config.encode())
+        if (found.root / ENV).exists():
+            return Joined(found, (CONFIG,))
+        found = load_folder(found.root)
     if found and found.spec.hosts:
         # A copy of an application's folder may have everything, and still needs its service.
         is_complete = (
@@ -63,6 +69,14 @@ def join(folder: Path, name: str | None = None) -> Joined:
     name = found.spec.name if found else _choose(name, folder)
     is_taken = folder.is_dir() and any(folder.iterdir())
     return _complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
+
+
+def _project(root: Path) -> Project:
+    """With the applied configuration only if the folder has no `haop.toml`."""
+    if (root / CONFIG).exists():
+        return load_folder(root)
+    applied_here = projects.load_for_guard(root)  # also of a cluster that has never run
+    return load(root) if applied_here.spec.hosts else applied_here
 
 
 def _provide_service(cluster: Cluster, folder: Path) -> None:
@@ -102,10 +116,10 @@ def _complete(root: Path, files: applied.Files, name: str) -> Joined:
         if not os.access(root, os.W_OK):
             root.rmdir()
     written = applied.restore(root, files)
-    cluster = Cluster.of(load(root))
-    if cluster.project.is_home_foreign:
-        applied_volume.take_over(cluster.project, node_image(cluster.project.spec))
-        cluster = Cluster.of(load(root))
+    if (project := load_folder(root)).is_home_foreign:
+        applied_volume.take_over(project, node_image(project.spec))
+    migration.run(project)
+    cluster = Cluster.of(wishes.read(load(root)).project)
     render.refresh(cluster)
     record(cluster.project, "join", f"wrote {render.summary(written)}" if written else "no file was missing")
     return Joined(cluster.project, tuple(written))
@@ -136,6 +150,7 @@ def _from_hosts(project: Project) -> Joined:
         )
     newest = max(found, key=lambda name: found[name].version)
     shared_files.write(project, found[newest])
+    applied.delete(project)  # what this folder has last applied has the former passwords
     primary_setup.remember(project, project.secrets())
     certificates.issue(project.tls, "haop", "127.0.0.1")
     HostsRuntime(project, project.secrets().cluster_id).admit()

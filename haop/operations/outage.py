@@ -32,7 +32,7 @@ class Outage:
 
     @property
     def cluster(self) -> Cluster:
-        """Loaded again: the command may have changed `haop.toml`, and replaced containers."""
+        """Loaded again: the command may have applied another configuration, and replaced containers."""
         return Cluster.of(load(self.project.root))
 
     def cause(self) -> str | None:

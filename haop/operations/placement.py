@@ -8,7 +8,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import features
 from haop.errors import Refused
 from haop.model.config.deployment import COMPOSE
-from haop.project import Project, load, placement
+from haop.project import Project, loading, placement
 from haop.project.placement import Placement
 from haop.runtimes.compose import machine
 from haop.system.progress import Progress
@@ -51,9 +51,11 @@ def for_render(cluster: Cluster) -> Cluster:
 def adopt(cluster: Cluster, chosen: Placement) -> Cluster:
     """Store a placement; returns the cluster with it."""
     project = cluster.project
-    if chosen != project.placement or not (project.records / placement.FILE).exists():
+    if chosen != placement.read(project.records) or not (project.records / placement.FILE).exists():
         placement.write(project.records, chosen)
-    return cluster if chosen == project.placement else Cluster.of(load(project.root))
+    if chosen == project.placement:
+        return cluster
+    return Cluster.of(loading.evaluated(replace(project, placement=chosen)))
 
 
 def _best(cluster: Cluster, progress: Progress | None) -> Placement:

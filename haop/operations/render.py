@@ -7,6 +7,7 @@ import difflib
 import hashlib
 import json
 import os
+import tempfile
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from haop.operations import placement
 from haop.project import GUEST_SERVICE_FILE, Project, actor, applied, rendering
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
 
 _MANIFEST = "rendered.json"
 
@@ -86,10 +88,27 @@ def refresh(cluster: Cluster) -> Rendering:
     cluster = placement.for_render(cluster)
     changes = write(cluster.project, cluster.stack())
     if cluster.deployment.has_service_network:
-        applied.stage(cluster.project)
+        applied.stage(cluster.project, cluster.runtime.applied_files)
     if cluster.deployment.in_containers:
         cluster.runtime.provide(cluster.services())
     return changes
+
+
+def write_stack(cluster: Cluster, progress: Progress) -> None:
+    """Write `stack/` for a command that needs it. With the applied configuration, no file of the folder prevents that.
+
+    Raises:
+        Refused: the configuration is the folder's, and a file was edited by hand.
+    """
+    project, files = cluster.project, cluster.stack()
+    if project.is_applied and (names := edited(project, compare(project, files))):
+        state_file.make_folder(project.state)
+        kept = Path(tempfile.mkdtemp(prefix="edited-", dir=project.state))
+        with progress.step(f"move the edited {summary(names)} from stack/ to {kept.relative_to(project.root)}"):
+            for name in names:
+                state_file.replace(kept / name, (project.stack / name).read_bytes())
+                state_file.remove(project.stack / name)
+    write(project, files)
 
 
 def write(project: Project, files: Mapping[str, str]) -> Rendering:
@@ -172,7 +191,7 @@ def _manifest(project: Project) -> dict[str, str]:
 
 def _read(path: Path) -> str | None:
     try:
-        return path.read_text(encoding="utf-8")
+        return path.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
         return None
 

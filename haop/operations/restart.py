@@ -9,8 +9,9 @@ from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
 from haop.model.settings import ARCHIVE
-from haop.operations import outage, render, sizing, status
-from haop.project import applied, claims
+from haop.operations import outage, sizing, status
+from haop.operations.apply import apply
+from haop.project import claims
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -19,22 +20,19 @@ _STREAMING_SECONDS = 60.0
 
 
 def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
-    """Write the files for the current `haop.toml`. Returns the services whose containers are outdated.
+    """Apply the cluster's configuration. Returns the services whose containers are outdated.
 
     Raises:
         Refused: the nodes could not start with these settings; nothing was changed.
     """
     cluster.runtime.check(cluster.settings())
     sizing.require_memory(cluster.project.spec)
-    render.write(cluster.project, cluster.stack())
-    if cluster.deployment.has_guard:
-        applied.stage(cluster.project)
     runtime, services = cluster.runtime, cluster.services()
     sidecars = {name: runtime.state(name).state for name, each in services.items() if each.kind is Kind.SIDECAR}
     # One that is new, or has a new host, is left to `haop up`: nothing here would start it.
     present = {n: each for n, each in services.items() if sidecars.get(n) is not State.ABSENT and not each.supervises}
     try:
-        return runtime.create(present, progress.step)
+        return apply(cluster, progress, present).outdated
     finally:
         for name, before in sidecars.items():  # over hosts, `create` stops those whose files have changed
             if before is State.RUNNING and runtime.state(name).state in {State.STOPPED, State.ABSENT}:

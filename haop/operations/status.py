@@ -20,6 +20,7 @@ from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
+from haop.operations import wishes
 from haop.project import losses, relation, unfinished
 from haop.project.record_file import Damaged
 from haop.project.relation import Contact
@@ -112,6 +113,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     of_servers: _Parts = {
         "the access of the roles": partial(access.findings, cluster, status),
         **of_disks,
+        "the folder": partial(wishes.findings, cluster.project),
         "the capacity": partial(capacity.findings, cluster, status),
     }
     with ThreadPoolExecutor(1, "servers") as pool:  # they answer while the features are imported and ask the runtime

@@ -17,7 +17,8 @@ from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.operations import declared, ending, outage, placement, render, sizing, status, switchover
 from haop.operations import restart as restarts
-from haop.project import applied, claims, guard_hold, intent, load, replacement
+from haop.operations.apply import apply, confirm
+from haop.project import claims, guard_hold, intent, replacement
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.system.progress import Progress
@@ -42,7 +43,7 @@ def up(
     accept_loss: bool = False,
     declarations: bool = True,
 ) -> status.Assessment:
-    """Start, clone or rejoin what is not running, apply `haop.toml` and `.env`, and verify replication.
+    """Start, clone or rejoin what is not running, apply the cluster's configuration, and verify replication.
 
     If a command has replaced the data, this includes the tasks of `ending.py`.
 
@@ -73,14 +74,13 @@ def up(
             with placement.kept_on_error(cluster.project):
                 return attempt(placement.for_up(cluster, progress))
         except NotPlaced as error:
-            return attempt(placement.adopt(Cluster.of(load(cluster.project.root)), error.instead))
+            return attempt(placement.adopt(cluster, error.instead))
 
 
 def follow_changes(cluster: Cluster, progress: Progress) -> Cluster:
     """The cluster, once `haop.toml` and `.env` follow what has changed around them, such as the project's path."""
     for feature in features():
-        while feature.follow_changes(cluster, progress):
-            cluster = Cluster.of(load(cluster.project.root))
+        cluster = feature.follow_changes(cluster, progress)
     return cluster
 
 
@@ -108,21 +108,20 @@ def _up(
     sizing.require_memory(cluster.project.spec)
     services = _services(cluster, hooks)
     engine.check(services)
+    require_unedited_stack(cluster)
     if rearrangement:
         rearrangement.run(progress, ignore_event)
-    render.write(cluster.project, cluster.stack())
     new_nodes = [name for name, found in states.items() if found.state is State.ABSENT]
     with ExitStack() as recorded:
         with orphans.never_promoted(cluster, orphan_names):
             with claims.claim(cluster.project, new_nodes, cloning=True):
-                if cluster.deployment.has_guard:
-                    applied.stage(cluster.project)
-                outdated = cluster.runtime.create(services, progress.step)
+                cluster, outdated = apply(cluster, progress, services)
                 for feature in features():
                     feature.before_start(cluster, orphan_names)
                 outcome = recorded.enter_context(audited(cluster.project, "up"))
                 recorded.enter_context(disks.explain_disk_full(cluster))
                 outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
+            confirm(cluster)
             _clean_up(cluster, progress)
             if prune and orphan_names:
                 orphans.remove(cluster, orphan_names, progress)
@@ -149,7 +148,13 @@ def require_startable(cluster: Cluster, *, with_backups: bool = True) -> None:
     for feature in _hooks(is_archive_late=not with_backups):
         feature.before_up(cluster)
     sizing.require_memory(cluster.project.spec)
-    render.check(cluster.project, cluster.stack())
+    require_unedited_stack(cluster)
+
+
+def require_unedited_stack(cluster: Cluster) -> None:
+    """Refuse at once what `apply` would refuse."""
+    if not cluster.project.is_applied:
+        render.check(cluster.project, cluster.stack())
 
 
 def _hooks(*, is_archive_late: bool) -> list[Feature]:

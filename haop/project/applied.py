@@ -7,7 +7,8 @@ Each part of it is a folder with a link `.current` to its present version, so th
 import hashlib
 import json
 import shutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeAlias
 
@@ -20,23 +21,62 @@ TLS = f"{STATE}/tls"
 PACKAGE = "package-digest"
 _AUTHORITY_KEY = f"{TLS}/ca.key"
 _STAGED = "secrets/project.json"  # in STATE
+_STAGED_ENV = "secrets/project.env"  # the same; for Compose
 # Needed by no service, but by `haop join`.
 _KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", f"{STATE}/adopt.json", f"{STATE}/*.before-haop", _AUTHORITY_KEY)
 
 
-def stage(project: Project) -> None:
-    """Take the configuration from the folder; whatever creates the services next applies it."""
-    patterns = (CONFIG, ENV, f"{TLS}/*.crt", f"{TLS}/*.key", *_KEPT_FOR_JOIN)
-    files = {
-        str(path.relative_to(project.root)): path.read_bytes() for each in patterns for path in project.root.glob(each)
-    }
+def stage(project: Project, read_applied: Callable[[], Files]) -> None:
+    """Put the project's configuration where whatever creates the services next takes it from."""
+    files = {str(path.relative_to(project.root)): path.read_bytes() for path in _kept_for_join(project)}
+    if project.is_applied and not _has_authority(project):  # its key must not be lost with the folder's
+        previous = read_applied()
+        files |= {name: previous[name] for name in previous.keys() - for_guard(previous).keys()}
+        if not (project.authority / "ca.crt").exists():
+            restore(project.root, previous, only=TLS)
+    if (adoption := project.record_path(records.ADOPTION)).exists():
+        files[f"{STATE}/{records.ADOPTION}"] = adoption.read_bytes()
+    files |= {f"{TLS}/{path.name}": path.read_bytes() for each in ("*.crt", "*.key") for path in project.tls.glob(each)}
+    files |= {name: project.text(name).encode() for name in (CONFIG, ENV)}
     files[placement.FILE] = placement.encoded(project.placement)
     if project.spec.guard_is_service:  # so that it restarts with a newer haop
         files[PACKAGE] = package.digest().encode()
-    path, content = project.state / _STAGED, encode(files)
-    if not path.exists() or path.read_bytes() != content:
-        state_file.make_folder(path.parent, mode=0o700)
-        state_file.replace(path, content, mode=0o600)
+    for name, content in ((_STAGED, encode(files)), (_STAGED_ENV, files[ENV])):
+        if not _has_content(path := project.state / name, content):
+            state_file.make_folder(path.parent, mode=0o700)
+            state_file.replace(path, content, mode=0o600)
+
+
+def as_applied(project: Project) -> Project:
+    """The project once its configuration is applied."""
+    return replace(project, is_applied=True, env=project.text(ENV), edits=())
+
+
+def env_path(project: Project) -> Path:
+    """A file with the project's `.env`, for Compose. With edits, it exists once the project is staged."""
+    for folder in (project.root, project.applied):
+        if project.env is None or _has_content(folder / ENV, project.env.encode()):
+            return folder / ENV
+    return project.state / _STAGED_ENV
+
+
+def _kept_for_join(project: Project) -> list[Path]:
+    return [path for pattern in _KEPT_FOR_JOIN for path in project.root.glob(pattern)]
+
+
+def _has_authority(project: Project) -> bool:
+    """Whether the folder has the certificate authority of the applied copy, with its key."""
+    certificate = project.tls / "ca.crt"
+    if not (certificate.exists() and (project.authority / "ca.key").exists()):
+        return False
+    return _has_content(project.authority / "ca.crt", certificate.read_bytes())
+
+
+def _has_content(path: Path, content: bytes) -> bool:
+    try:
+        return path.stat().st_size == len(content) and path.read_bytes() == content
+    except OSError:
+        return False
 
 
 def staged(project: Project) -> Files:
@@ -124,3 +164,4 @@ def delete(project: Project) -> None:
     if project.records != project.state:
         records.dissolve(project.records, project.state)
     shutil.rmtree(project.state / records.APPLIED, ignore_errors=True)
+    state_file.remove(project.state / records.DATA_VERSION)

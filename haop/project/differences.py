@@ -1,4 +1,4 @@
-"""How the `haop.toml` and `.env` of one project differ from those of another, for `haop move` and `haop copy`.
+"""How the `haop.toml` and `.env` of one project differ from those of another, or from the applied ones.
 
 The files themselves are compared, so no key can be dropped unnamed, and an operator's edits are included.
 """
@@ -8,7 +8,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from haop.project import ENV, Project, config_file
+from haop.model.config import reading
+from haop.project import ENV, Project, command_keys, config_file
 
 _PARAMETERS = "postgres.parameters"
 _PLAIN = re.compile(r'[\w ",./~\[\]-]*')  # no URL, which may have a password
@@ -22,6 +23,40 @@ def between(old: Project, new: Project, reasons: Mapping[str, str]) -> list[str]
         reason = reasons.get(subject.strip("[]")) if change != "added" else None
         lines.append(f"{subject}: {change}" + (f" ({reason})" if reason else ""))
     return [*lines, *_of_secrets(old.secrets().values, new.secrets().values)]
+
+
+def unapplied(applied: Project, wanted: Project) -> dict[str, str]:
+    """What applying `wanted` would change, by key and without secrets."""
+    old, new = (reading.parse(reading.plain(each.config)) for each in (applied, wanted))
+    changes = dict(_of_keys(command_keys.taken(old, new), new, ""))
+    before, after = (each.secrets(exposed=True).values for each in (applied, wanted))
+    for key in {**before, **after}:
+        if before.get(key) != after.get(key):
+            changes[key] = _change(before.get(key), after.get(key), hidden=True) if key in after else "removed"
+    return changes
+
+
+def _of_keys(old: Mapping[str, Any], new: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:
+    for key in {**old, **new}:
+        before, after, name = _by_name(old.get(key)), _by_name(new.get(key)), prefix + key
+        if before == after:
+            continue
+        if isinstance(after, dict) and isinstance(before, dict | None):
+            if not (before or after):
+                yield name, "added"
+            yield from _of_keys(before or {}, after, f"{name}.")
+        elif after is None:
+            yield name, "removed"
+        else:  # the text of a parameter may be a secret
+            is_text = isinstance(before, str) or isinstance(after, str)
+            yield name, _change(before, after, hidden=name.startswith(_PARAMETERS) and is_text)
+
+
+def _by_name(value: Any) -> Any:
+    """An array of tables, such as `[[nodes]]`, as a table."""
+    if value and isinstance(value, list) and all(isinstance(each, dict) and "name" in each for each in value):
+        return {each["name"]: {key: each[key] for key in each if key != "name"} for each in value}
+    return value
 
 
 def _tables(project: Project) -> dict[str, Mapping[str, Any]]:

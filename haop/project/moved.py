@@ -4,13 +4,14 @@ A cluster that has moved is kept, and must not accept writes again while its suc
 """
 
 from dataclasses import dataclass
+from pathlib import Path
 
 from haop.model.service import Endpoint
-from haop.project import Project
+from haop.project import STATE, Project, records, records_of
 from haop.project.record_file import RecordFile
+from haop.project.records import ARRIVAL, DEPARTURE
 
 SOURCE_NODE = "elsewhere"  # the node name that stands for the source cluster's primary
-ARRIVAL = "arriving.json"
 _WITHOUT_IT = "find the other cluster in haop events; delete the file only if that one is stopped for good"
 
 
@@ -52,6 +53,11 @@ def arrival(project: Project) -> Arrival | None:
     return _arrival(project).read()
 
 
+def is_arriving(root: Path) -> bool:
+    """Whether the cluster of another folder is still a copy."""
+    return records.path(root / STATE, records_of(root), ARRIVAL).exists()
+
+
 def source(project: Project) -> Endpoint | None:
     """The primary of the source cluster; None if this cluster is not a copy."""
     found = arrival(project)
@@ -59,8 +65,8 @@ def source(project: Project) -> Endpoint | None:
 
 
 def _departure(project: Project) -> RecordFile[Departure]:
-    return RecordFile(project.state / "moved.json", Departure, _WITHOUT_IT)
+    return RecordFile(project.record_path(DEPARTURE), Departure, _WITHOUT_IT, project.state / DEPARTURE)
 
 
 def _arrival(project: Project) -> RecordFile[Arrival]:
-    return RecordFile(project.state / ARRIVAL, Arrival, _WITHOUT_IT)
+    return RecordFile(project.record_path(ARRIVAL), Arrival, _WITHOUT_IT, project.state / ARRIVAL)

@@ -15,10 +15,9 @@ from pathlib import Path
 from haop.errors import BadConfiguration, Refused
 from haop.model.hint import Hint
 from haop.project import Project, audit, peek
+from haop.project.names import OWN_FOLDER
 from haop.project.record_file import Damaged, RecordFile
 from haop.system import pids
-
-_NAME = "folder.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +48,7 @@ def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
 
 def claim(project: Project) -> None:
     """Record the own folder of a cluster that was just started: this one, unless it has another."""
-    if not project.is_applied:
+    if project.uses_folder:
         with suppress(OSError, Damaged):  # neither may prevent a start
             remember(project, find(project) or project.root)
 
@@ -81,7 +80,9 @@ def has_same_nodes(project: Project, folder: Path) -> bool:
 def _files(project: Project) -> list[RecordFile[_Record]]:
     """The record in the home decides. That in `.haop` is copied with the folder, and so tells a copy with a new ID."""
     hint = Hint("delete it; then, in the cluster's own folder: haop up", "up")
-    return [RecordFile(folder / _NAME, _Record, hint) for folder in dict.fromkeys((project.records, project.state))]
+    return [
+        RecordFile(folder / OWN_FOLDER, _Record, hint) for folder in dict.fromkeys((project.records, project.state))
+    ]
 
 
 def _places(record: _Record, root: Path) -> Iterator[Path]:

@@ -61,8 +61,14 @@ def read(folder: Path) -> Placement:
     try:
         return Placement(**json.loads((folder / FILE).read_bytes()))
     except (OSError, ValueError, TypeError):
-        has_run = folder.parent != HOMES and any(os.path.exists(folder / name) for name in _TRACES_OF_A_START)  # noqa: PTH110 - it never raises
-        return Placement(no_home=_NOT_MOVED, no_service=_NOT_MOVED) if has_run else Placement()
+        if folder.parent != HOMES and has_run(folder):
+            return Placement(no_home=_NOT_MOVED, no_service=_NOT_MOVED)
+        return Placement()
+
+
+def has_run(records: Path) -> bool:
+    """Whether these records are of a cluster that was started once."""
+    return any(os.path.exists(records / name) for name in _TRACES_OF_A_START)  # noqa: PTH110 - it never raises
 
 
 def encoded(placement: Placement) -> bytes:

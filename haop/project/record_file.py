@@ -27,6 +27,7 @@ class RecordFile(Generic[T]):
     path: Path
     kind: type[T]
     without_it: str = ""  # what to do if it is damaged
+    mirror: Path | None = None  # gets a copy, which is not read
 
     def read(self) -> T | None:
         """The record; None if there is none.
@@ -43,10 +44,11 @@ class RecordFile(Generic[T]):
 
     def write(self, record: T | None) -> None:
         """Replace the record atomically and durably; None removes it."""
-        if record is None:
-            state_file.remove(self.path)
-        else:
-            state_file.write(self.path, json.dumps(asdict(record), indent=2))
+        for path in dict.fromkeys((self.path, self.mirror or self.path)):
+            if record is None:
+                state_file.remove(path)
+            else:
+                state_file.write(path, json.dumps(asdict(record), indent=2))
 
     def _parse(self, content: bytes) -> T:
         document = json.loads(content)

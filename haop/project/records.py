@@ -7,6 +7,7 @@ takes the same locks.
 import fcntl
 import os
 import shutil
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -18,10 +19,18 @@ APPLIED = "applied"
 KNOWN_PASSWORD = "secrets/superuser_password"  # noqa: S105 - the name of a file
 HELD_PASSWORDS = "secrets/held_passwords.json"
 AGREED_PASSWORDS = "secrets/agreed_passwords.json"  # the last ones that both `.env` and an adopted database had
+DATA_VERSION = "data-version"
+ADOPTION, ARRIVAL, DEPARTURE = "adopt.json", "arriving.json", "moved.json"
+_MIRRORED = (
+    ADOPTION,
+    ARRIVAL,
+    DEPARTURE,
+)  # the home's decide; `.haop` keeps a copy, for the loss of the home
+_GATHERING, _GATHERED = "gathering", "gathered"  # in the home: during the move, and once it has the mirrored ones too
 _LINKED = (APPLIED, "drills", event_log.NAME, "guard", "losses", "salvage")
 _OTHERS = (
     f"{event_log.NAME}.1", f"{event_log.NAME}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
-    "link", "open.json", "replaced.json", "restoring", "trends.json", "upgrade.json", "upgrade-minor.json",
+    DATA_VERSION, "link", "open.json", "replaced.json", "restoring", "trends.json", "upgrade.json", "upgrade-minor.json",
 )  # fmt: skip
 _LOCKS = {"lock", "acting", "promotion-held"}  # in `guard`: a lock belongs to its file
 
@@ -42,27 +51,50 @@ def linked_home(state: Path) -> Path | None:
     return (state / APPLIED).readlink().parent if is_link_to_home(state / APPLIED) else None
 
 
-def gather(state: Path, records: Path) -> None:
-    """Move what is left in `.haop` to the records' folder, and link it. Safe to repeat, also after a kill."""
-    for name in _LINKED:  # of another cluster, or of the machine that this folder was copied from
-        if is_link_to_home(link := state / name) and (records == state or link.readlink() != records / name):
-            link.unlink()
+def path(state: Path, records: Path, name: str) -> Path:
+    """Where a record is, whether or not `gather` has run."""
+    if (records / name).exists() or (records / _GATHERED).exists():
+        return records / name
+    return state / name
+
+
+def are_gathered(state: Path, records: Path, *, is_own_folder: bool) -> bool:
+    """Whether `gather` has nothing to do."""
+    if _foreign_links(state, records):
+        return False
     if records == state:
+        return True
+    if (records / _GATHERING).exists() or (is_own_folder and not (records / _GATHERED).exists()):
+        return False
+    return all((state / name).is_symlink() for name in _LINKED) and not _left(state)
+
+
+def gather(state: Path, records: Path, *, is_own_folder: bool = True) -> None:
+    """Move the records from `.haop` to a new home, and link them. Safe to repeat, also after a kill.
+
+    That happens once. Records that appear in `.haop` later come from a backup or another machine, and are set aside.
+    """
+    if are_gathered(state, records, is_own_folder=is_own_folder):
         return
-    if all((state / name).is_symlink() for name in _LINKED) and not any((state / name).exists() for name in _OTHERS):
+    for link in _foreign_links(state, records):
+        link.unlink()
+    if records == state:
         return
     with _exclusive(records):
         state.mkdir(mode=0o755, exist_ok=True)
         if not (state / APPLIED).is_symlink():  # the home has its own
             shutil.rmtree(state / APPLIED, ignore_errors=True)
-        for name in (*_OTHERS, *_LINKED):
-            if not (state / name).is_symlink():
-                _move(state / name, records / name)
-                if name in _LINKED:
-                    if name != event_log.NAME:  # programs that follow links fail on one that leads nowhere
-                        state_file.make_folder(records / name, mode=0o700)
-                    (state / name).symlink_to(records / name)
-        state_file.sync_folder(state)
+        if _is_new(records):
+            state_file.replace(records / _GATHERING, b"")
+            for each in _left(state):
+                _move(each, records / each.relative_to(state))
+        else:
+            _set_aside(state)
+        _link(state, records)
+        if is_own_folder and not (records / _GATHERED).exists():  # a copy may be older than a move
+            _mirror(state, records)
+            state_file.replace(records / _GATHERED, b"")
+        state_file.remove(records / _GATHERING)
 
 
 def dissolve(home: Path, state: Path) -> None:
@@ -71,9 +103,49 @@ def dissolve(home: Path, state: Path) -> None:
         (home / APPLIED).rename(home / f".{APPLIED}")  # from here on the records are those of `.haop`
         state_file.sync_folder(home)
         gather(state, state)
+        _mirror(home, state)
         for name in (*_OTHERS, *_LINKED):
             _move(home / name, state / name)
     shutil.rmtree(home)
+
+
+def _is_new(home: Path) -> bool:
+    """0.3.0 has left no marker, but it has created the folder of the drills."""
+    return (home / _GATHERING).exists() or not any((home / name).exists() for name in (_GATHERED, "drills"))
+
+
+def _foreign_links(state: Path, records: Path) -> list[Path]:
+    """Those of another cluster, or of the machine that this folder was copied from."""
+    links = filter(is_link_to_home, (state / name for name in _LINKED))
+    return [link for link in links if link.readlink() != records / link.name]
+
+
+def _left(state: Path) -> list[Path]:
+    paths = (state / name for name in (*_OTHERS, *_LINKED))
+    return [each for each in paths if os.path.lexists(each) and not each.is_symlink()]
+
+
+def _set_aside(state: Path) -> None:
+    """They may have the only copy of saved WAL."""
+    if stale := _left(state):
+        folder = Path(tempfile.mkdtemp(prefix="stale-", dir=state))
+        for each in stale:
+            each.rename(folder / each.name)
+
+
+def _link(state: Path, home: Path) -> None:
+    for name in _LINKED:
+        if name != event_log.NAME:  # programs that follow links fail on one that leads nowhere
+            state_file.make_folder(home / name, mode=0o700)
+        if not (state / name).is_symlink():
+            (state / name).symlink_to(home / name)
+    state_file.sync_folder(state)
+
+
+def _mirror(source: Path, target: Path) -> None:
+    for name in _MIRRORED:
+        if (source / name).is_file():
+            state_file.replace(target / name, (source / name).read_bytes())
 
 
 def _move(source: Path, target: Path) -> None:

@@ -18,6 +18,8 @@ from haop.project.record_file import Damaged, RecordFile
 from haop.system import state_file
 
 FOLDER = "link"  # among the records
+# In it, the other machine's `haop.toml` and `.env`: the newest ones, and those that this machine has last taken over.
+THEIRS, BASE = "theirs.json", "base.json"
 SILENT_SECONDS = 20.0
 BOOT_SECONDS = (
     15  # for which a source waits for its follower before it starts; templates/node/follower.sh has twice that
@@ -141,6 +143,11 @@ def read(records: Path) -> Relation | None:
         Damaged: the record cannot be read.
     """
     return _file(records).read()
+
+
+def exists(records: Path) -> bool:
+    """Also if the record is damaged."""
+    return _file(records).path.exists()
 
 
 def stage_of(records: Path) -> Stage | None:

@@ -11,7 +11,7 @@ from haop.errors import Refused
 from haop.features import modules
 from haop.model.finding import Finding, Severity
 from haop.model.hint import OnlyUp, commands_of, only_up
-from haop.project import STATE, Project, intent, locks, moved, replacement
+from haop.project import Project, intent, locks, moved, replacement
 from haop.project.record_file import Damaged
 
 ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})
@@ -100,7 +100,7 @@ def _instead_of_refused(works: Collection[Unfinished], hint: str | None) -> str 
 
 def _move(project: Project) -> Iterator[Unfinished]:
     left, copy = moved.departure(project), moved.arrival(project)
-    if left and (Path(left.to) / STATE / moved.ARRIVAL).exists():
+    if left and moved.is_arriving(Path(left.to)):
         message = f"the move to {left.to} is not finished, and writes are stopped"
         hint = f"complete it: haop -C {project.root} move {left.to}"
     elif left:

@@ -2,16 +2,14 @@
 
 import os
 import re
-import stat
+from functools import partial
 from pathlib import Path
 
 from haop.cluster import Cluster
-from haop.errors import Refused
+from haop.errors import BadConfiguration, Refused
 from haop.model.config.spec import ClusterSpec
-from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.project import CONFIG, Project, config_file, toml_text, with_document
-from haop.system import state_file
+from haop.project import CONFIG, Edit, Project, loading, toml_text
 from haop.upgrade.record import Programs
 
 _OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+[\d.]*)?(@.+)?")
@@ -57,23 +55,16 @@ def _programs_folder(text: str, version: int) -> str:
 
 
 def cluster_with(project: Project, programs: Programs) -> Cluster:
-    """The cluster as it is with these programs; `haop.toml` does not change.
+    """The cluster as it is with these programs; `haop.toml` changes only when it is applied.
 
     Raises:
         Refused: `haop.toml` cannot be edited, or would not be valid.
     """
-    document = toml_text.parse(edited(config_file.read(project), programs))
     try:
-        return Cluster.of(with_document(project, document))
-    except SpecError as error:
-        raise Refused(f"with PostgreSQL {programs.postgres}: {error}") from error
-
-
-def write(project: Project, programs: Programs) -> None:
-    """Put these programs into `haop.toml`, atomically."""
-    path, text = (project.root / CONFIG).resolve(), config_file.read(project)
-    if (changed := edited(text, programs)) != text:
-        state_file.replace(path, changed.encode(), mode=stat.S_IMODE(path.stat().st_mode))
+        changed = loading.edited(project, Edit(CONFIG, partial(edited, programs=programs)))
+    except BadConfiguration as error:
+        raise Refused(f"with PostgreSQL {programs.postgres}: {error.__cause__}") from error
+    return Cluster.of(changed)
 
 
 def edited(text: str, programs: Programs) -> str:

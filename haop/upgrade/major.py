@@ -17,9 +17,10 @@ from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
-from haop.operations import outage, render, status, up
+from haop.operations import outage, status, up
+from haop.operations.apply import apply
 from haop.postgres import replication
-from haop.project import Project, guard_hold, replacement
+from haop.project import Project, data_version, guard_hold, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -27,7 +28,7 @@ from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, databases, jobs, record, rehearsal
 from haop.upgrade.conversion import CLONE, Conversion
-from haop.upgrade.record import Phase, Programs, Record
+from haop.upgrade.record import Phase, Record
 
 BACK = "upgrade --back"
 _START_SECONDS = 300.0
@@ -93,7 +94,7 @@ def resume(project: Project, begun: Record, progress: Progress) -> Result:
         outcome.detail = f"completed {begun.summary}"
         if begun.phase is Phase.STARTING:
             _exclude_others(new, progress)
-            _configure(new, begun.after, begun.primary, progress)
+            _configure(new, begun.primary, progress)
             _start_primary(new, begun, progress)
         return _complete(new, begun, progress)
 
@@ -156,7 +157,7 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
                 standbys = [each.name for each in old.project.spec.nodes if each.name != node]
                 _on_each(standbys, old.runtime.stop)
                 _on_each(standbys, lambda name: jobs.run(old, name, "set-aside", environment=begun.side(new=False)))
-            _configure(new, begun.after, node, progress)
+            _configure(new, node, progress)
             with progress.step(f"convert the clone to PostgreSQL {begun.after.postgres}"):
                 if begun.by_dump:
                     convert.until("restored")
@@ -190,11 +191,10 @@ def _catch_up(cluster: Cluster, node: str) -> None:
         wait_until(has_replayed, deadline=float("inf"), pause=0.02, waiting_for="the clone to catch up")
 
 
-def _configure(cluster: Cluster, programs: Programs, primary: str, progress: Progress) -> None:
-    """Give `haop.toml`, `stack/` and the primary's container these programs. No node runs."""
-    configuration.write(cluster.project, programs)
-    render.write(cluster.project, cluster.stack())
-    cluster.runtime.create({primary: cluster.engine.services()[primary]}, progress.step)
+def _configure(cluster: Cluster, primary: str, progress: Progress) -> None:
+    """Give `haop.toml`, `stack/` and the primary's container the cluster's programs. No node runs."""
+    apply(cluster, progress, {primary: cluster.engine.services()[primary]})
+    data_version.remember(cluster.project)
     trends.forget(cluster.project)
     for feature in features():
         feature.forget_timelines(cluster)
@@ -269,7 +269,7 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         raise Refused(f"the host of {' and of '.join(silent)} does not answer", hint="start it, then repeat this")
     nodes = [name for name in nodes if name not in silent]
     jobs.get_programs(old, progress)
-    render.check(project, old.stack())
+    up.require_unedited_stack(old)
     if has_run := bool(begun.started_at):
         up.require_startable(old, with_backups=False)
         _require_old_data(old, begun)
@@ -289,7 +289,7 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
                     _stop_nodes(new, note)
                 _on_each(nodes, lambda name: jobs.run(new, name, "set-aside", environment=begun.side(new=True)))
                 _on_each(nodes, lambda name: jobs.run(old, name, "put-back"), at_once=False)
-            _configure(old, begun.before, begun.primary, progress)
+            _configure(old, begun.primary, progress)
             if has_run:
                 jobs.run(old, begun.primary, "readmit", old.secrets.admin_user)
             _start_primary(old, begun, progress)

@@ -12,9 +12,9 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import version
-from haop.operations import render, restart, status, up
+from haop.operations import restart, status, up
 from haop.postgres.connection import connected
-from haop.project import relation
+from haop.project import config_file, relation
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, record
@@ -191,13 +191,13 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
         HaopError: a step failed; the same command goes on.
     """
     new, project = found.new, found.new.project
-    render.write(project, new.stack())  # first: it refuses files that were edited
+    up.require_unedited_stack(new)
     with audited(project, "upgrade") as outcome:
         outcome.detail = f"{', '.join(found.outdated) or 'no node'} to PostgreSQL {found.build}"
         record.write_minor(project, {(use.database, use.oid) for use, _ in found.changed})
         for tag in found.tags:
             tag.machine.tag(tag.image, tag.name)
-        configuration.write(project, configuration.current(project.spec))
+        config_file.save_edits(project)  # a repeated command takes the programs from there
         new.runtime.follow_tag()
         _roll(found, progress)
         _rebuild(found, progress)

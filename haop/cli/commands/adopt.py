@@ -9,7 +9,8 @@ import typer
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption
 from haop.cli.dialogue import Terminal
-from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder, open_cluster
+from haop.cli.opening import open_cluster
+from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import Result, show
 from haop.errors import Refused
 from haop.model.hint import Hint

@@ -7,7 +7,8 @@ import typer
 
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
-from haop.cli.options import JsonOption, YesOption, open_cluster
+from haop.cli.opening import open_cluster
+from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.errors import Refused
 

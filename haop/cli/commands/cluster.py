@@ -7,7 +7,8 @@ import typer
 from haop.cli.commands import restore_options
 from haop.cli.commands.restore_options import LineOption, LsnOption, NameOption, TimeOption
 from haop.cli.dialogue import Terminal, warn_of_variables
-from haop.cli.options import JsonOption, YesOption, node_argument, open_cluster
+from haop.cli.opening import Reads, open_cluster
+from haop.cli.options import JsonOption, YesOption, node_argument
 from haop.cli.output import show
 from haop.errors import Refused
 from haop.model.hint import Hint, only_up
@@ -80,7 +81,7 @@ def up(
     )
     if not from_backup and (to_time or to_name or to_lsn or line):
         raise Refused("a target and --line are options of --from-backup", hint=hint)
-    cluster = open_cluster(ctx, changing="up", replacing=from_backup)
+    cluster = open_cluster(ctx, changing="up", replacing=from_backup, reads=Reads.FOLDER)
     if accept_loss and not (from_backup or cluster.project.spec.hosts):
         raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
     show(results.before_first_up(cluster.project))
@@ -136,7 +137,7 @@ def restart(
     from haop.cli.output.status import result
     from haop.operations.restart_request import run
 
-    cluster = open_cluster(ctx, changing="restart")
+    cluster = open_cluster(ctx, changing="restart", reads=Reads.FOLDER)
     show(result(cluster.project.spec, run(cluster, node, Terminal(yes), rolling=rolling)), as_json)
 
 

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 from typer.core import TyperCommand
 
-from haop.cli.options import JsonOption, node_argument, open_cluster
+from haop.cli.opening import open_cluster
+from haop.cli.options import JsonOption, node_argument
 from haop.cli.output import show
 from haop.errors import Refused
 

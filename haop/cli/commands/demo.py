@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from haop.cli.dialogue import Terminal
-from haop.cli.options import open_cluster
+from haop.cli.opening import open_cluster
 from haop.cli.output import Result, show, styled
 from haop.errors import Degraded, Refused
 from haop.model.config.deployment import DEPLOYMENTS

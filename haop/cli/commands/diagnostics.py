@@ -5,7 +5,8 @@ from typing import Annotated
 import typer
 
 from haop.cli.dialogue import Terminal
-from haop.cli.options import JsonOption, YesOption, load_project, open_cluster
+from haop.cli.opening import Reads, load_project, open_cluster
+from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import Result, show, styled
 from haop.errors import HaopError
 
@@ -126,14 +127,15 @@ def doctor(
     from haop.cli.output.doctor import fix_line, result
     from haop.cluster import command_lock
     from haop.doctor.examination import apply_fixes, examine
-    from haop.project import unfinished
+    from haop.project import migration, unfinished
 
-    project = load_project(ctx)
+    project = load_project(ctx, reads=Reads.FOLDER if fix else Reads.FOLDER_IF_VALID)
     unfinished.require_allowed(project, "doctor")
     if not fix:
         show(result(examine(project), ()), as_json)
         return
     ctx.with_resource(command_lock.held(project, None, "doctor --fix"))  # another one could change what is examined
+    migration.run(project)
     examination, done = apply_fixes(
         project,
         examine(project),

@@ -9,7 +9,8 @@ import typer
 
 from haop.cli import options
 from haop.cli.dialogue import Terminal
-from haop.cli.options import DryRunOption, JsonOption, YesOption, open_cluster
+from haop.cli.opening import Reads, open_cluster
+from haop.cli.options import DryRunOption, JsonOption, YesOption
 from haop.cli.output import show, show_stream
 from haop.errors import Refused
 
@@ -64,7 +65,7 @@ def follow(
 
     def open_locked(root: Path) -> "Cluster":
         ctx.find_root().obj = root
-        return open_cluster(ctx, changing="follow")
+        return open_cluster(ctx, changing="follow", reads=Reads.FOLDER_IF_VALID)
 
     terminal = Terminal(yes)
     if stop:

@@ -8,7 +8,8 @@ import typer
 from haop.cli import values
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
-from haop.cli.options import JsonOption, load_project, open_cluster
+from haop.cli.opening import enter_project, load_project, open_cluster
+from haop.cli.options import JsonOption
 from haop.cli.output import Result, show, verbatim
 from haop.errors import HaopError
 
@@ -40,8 +41,9 @@ def run(ctx: typer.Context) -> None:
       haop guard run
     """
     from haop.cli.guard_process import watch
+    from haop.project import load_for_guard
 
-    watch(load_project(ctx, applied=True))
+    watch(load_for_guard(enter_project(ctx)))
 
 
 @app.command()

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from haop.cli import values
-from haop.cli.options import JsonOption, load_project, node_argument, node_option, open_cluster
+from haop.cli.opening import load_project, open_cluster
+from haop.cli.options import JsonOption, node_argument, node_option
 from haop.errors import Refused
 
 if TYPE_CHECKING:

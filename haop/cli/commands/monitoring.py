@@ -6,7 +6,7 @@ import typer
 
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.help import HabitGroup
-from haop.cli.options import open_cluster
+from haop.cli.opening import Reads, open_cluster
 from haop.cli.output import Result, show, verbatim
 from haop.errors import HaopError, Refused
 
@@ -73,7 +73,7 @@ def test(ctx: typer.Context) -> None:
     from haop.model.config.sections import EXAMPLES
     from haop.monitoring import channel
 
-    cluster = open_cluster(ctx)
+    cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_VALID)
     warn_of_variables(cluster.project)
     channel.require_configured(cluster)
     if obstacle := channel.obstacle(cluster):

@@ -8,7 +8,8 @@ import typer
 from haop.cli.commands.setup import HostOption
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
-from haop.cli.options import YesOption, folder, open_cluster
+from haop.cli.opening import Reads, open_cluster
+from haop.cli.options import YesOption, folder
 from haop.cli.output import Result, show, verbatim
 from haop.errors import Refused
 
@@ -65,7 +66,8 @@ def move(
     if back and (to or nodes or host):
         raise Refused("--back takes no folder, nodes or hosts: it returns to this cluster", hint="haop move --back")
     ctx.find_root().obj = request.source(folder(ctx), to, back=back)
-    cluster = open_cluster(ctx, changing="move")
+    # A cluster that has moved refuses `haop up`, so only its return can apply a correction.
+    cluster = open_cluster(ctx, changing="move", reads=Reads.FOLDER_IF_VALID if back else Reads.APPLIED)
     if not (back or to):
         hint = "name a folder for the new cluster: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1"
         raise Refused("no target folder was given", hint=hint)

@@ -16,7 +16,8 @@ from haop.cli.commands.restore_options import (
     parse_target,
 )
 from haop.cli.dialogue import Terminal
-from haop.cli.options import DryRunOption, JsonOption, YesOption, folder, open_cluster
+from haop.cli.opening import open_cluster
+from haop.cli.options import DryRunOption, JsonOption, YesOption, folder
 from haop.cli.output import show
 
 if TYPE_CHECKING:

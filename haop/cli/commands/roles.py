@@ -6,15 +6,8 @@ import typer
 
 from haop.cli import defer_collection
 from haop.cli.dialogue import Terminal
-from haop.cli.options import (
-    DryRunOption,
-    JsonOption,
-    ToOption,
-    YesOption,
-    load_project,
-    node_argument,
-    open_cluster,
-)
+from haop.cli.opening import load_project, open_cluster
+from haop.cli.options import DryRunOption, JsonOption, ToOption, YesOption, node_argument
 from haop.cli.output import Result, show
 from haop.errors import Refused
 
@@ -223,9 +216,10 @@ def acknowledge(ctx: typer.Context) -> None:
       haop acknowledge
     """
     from haop.cluster.feature import features
-    from haop.project import losses
+    from haop.project import losses, migration
 
     project = load_project(ctx)
+    migration.run(project)
     lost = [*map(str, losses.acknowledge(project))]
     lost += [each for feature in features() for each in feature.acknowledge(project)]
     show(Result([f"acknowledged the loss of {each}" for each in lost] or ["no loss to acknowledge"]))

@@ -7,7 +7,8 @@ import typer
 from haop.cli import values
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
-from haop.cli.options import JsonOption, YesOption, load_project, open_cluster
+from haop.cli.opening import load_project, open_cluster
+from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.errors import HaopError, Refused
 

@@ -9,7 +9,8 @@ import typer
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption
 from haop.cli.dialogue import warn_of_variables
-from haop.cli.options import JsonOption, become_owner, folder, open_cluster
+from haop.cli.opening import Reads, open_cluster
+from haop.cli.options import JsonOption, become_owner, folder
 from haop.cli.output import show
 from haop.errors import Refused
 from haop.model.versions import POSTGRES_VERSIONS
@@ -160,6 +161,6 @@ def render(
     from haop.cli.output.setup import rendered
     from haop.operations.render import compare, refresh
 
-    cluster = open_cluster(ctx, changing=None if check else "render")
+    cluster = open_cluster(ctx, changing=None if check else "render", reads=Reads.FOLDER)
     warn_of_variables(cluster.project)
     show(rendered(compare(cluster.project, cluster.stack()) if check else refresh(cluster), check=check), as_json)

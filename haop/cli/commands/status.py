@@ -5,7 +5,8 @@ from typing import Annotated
 import typer
 
 from haop.cli import defer_collection
-from haop.cli.options import JsonOption, open_cluster
+from haop.cli.opening import open_cluster
+from haop.cli.options import JsonOption
 from haop.cli.output import show
 from haop.errors import Refused
 

@@ -5,7 +5,8 @@ from typing import Annotated
 import typer
 
 from haop.cli.dialogue import Terminal
-from haop.cli.options import JsonOption, YesOption, open_cluster
+from haop.cli.opening import Reads, open_cluster
+from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import Result, show
 from haop.errors import Degraded
 
@@ -62,7 +63,8 @@ def upgrade(
     wanted = request.Request(
         to=to, check=check, by_dump=by_dump, ctype=ctype, image=image, bindir=bindir, back=back, finish=finish
     )
-    cluster, terminal = open_cluster(ctx, changing="upgrade"), Terminal(yes)
+    reads = Reads.APPLIED if back or finish else Reads.FOLDER  # a new version may need other settings
+    cluster, terminal = open_cluster(ctx, changing="upgrade", reads=reads), Terminal(yes)
     try:
         outcome = request.run(cluster, wanted, terminal, terminal)
     except KeyboardInterrupt:

@@ -10,7 +10,8 @@ from haop.cli.drill import alert, history
 from haop.cli.drill import run as drill_run
 from haop.cli.drill.run import Fault, RunOptions, runs_drills
 from haop.cli.help import HabitGroup
-from haop.cli.options import JsonOption, YesOption, open_cluster
+from haop.cli.opening import open_cluster
+from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 
 app = typer.Typer(

@@ -6,7 +6,8 @@ import typer
 
 from haop.cli.dialogue import Terminal
 from haop.cli.drill.run import Fault
-from haop.cli.options import JsonOption, load_project, open_cluster
+from haop.cli.opening import load_project, open_cluster
+from haop.cli.options import JsonOption
 from haop.cli.output import show
 from haop.errors import Refused
 

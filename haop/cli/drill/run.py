@@ -10,7 +10,8 @@ import typer
 
 from haop.cli import values
 from haop.cli.dialogue import Terminal, warning_if_interrupted
-from haop.cli.options import JsonOption, YesOption, open_cluster
+from haop.cli.opening import open_cluster
+from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.errors import Refused
 

@@ -70,7 +70,6 @@ def _start(nodes: PatroniNodes, progress: Progress) -> None:
     """Start etcd, write the current address of the other primary into Patroni's configuration, and start the nodes."""
     services = nodes.services()
     nodes.hosts.orphan_finder.record_hosts()
-    nodes.runtime.create(services, progress.step)
     # The old cluster still has the backups and the alerts; and on a machine that both use, their ports.
     own = {name: service for name, service in services.items() if name not in nodes.spec.sidecars}
     converging = Converging(nodes, own, progress)

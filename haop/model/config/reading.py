@@ -39,7 +39,12 @@ def require_size(size: int) -> None:
 
 def read_text(path: Path) -> str:
     """As `read_bytes`, without a byte order mark and with plain line ends. `UnicodeDecodeError`: it is not UTF-8."""
-    return read_bytes(path).decode("utf-8-sig").replace("\r\n", "\n").replace("\r", "\n")
+    return plain(read_bytes(path).decode())
+
+
+def plain(text: str) -> str:
+    """Without a byte order mark, and with plain line ends."""
+    return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def parse(text: str) -> dict[str, Any]:

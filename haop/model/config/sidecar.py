@@ -32,7 +32,7 @@ class SidecarContext:
     secrets: Mapping[str, str] = field(repr=False)  # the keys of `.env`, with their values
     authority: str  # the certificate that clients trust, as PEM; "" if the servers have no TLS
     require_tls: bool
-    config: Path  # haop.toml
+    text_of: Callable[[str], str]  # haop.toml or .env
     tls: Path  # the folder of the certificates
     # The certificate and key for a name, as PEM.
     certify: Callable[[str], tuple[str, str]] = field(repr=False)

@@ -218,9 +218,6 @@ class ComposeRuntime(Runtime):
     @contextmanager
     def first_in_hba(self, line: str) -> Iterator[bool]:
         """If haop is killed meanwhile, the next `haop up` removes the line."""
-        if self.stack.project.is_applied:  # the guard applies nothing
-            yield False
-            return
         try:
             self._apply_hba(f"{line}\n")
             yield True

@@ -14,7 +14,7 @@ from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.model.service import Service
-from haop.project import ENV, Project, applied, claims, guard_hold, locks, records
+from haop.project import Project, applied, claims, guard_hold, locks, migration
 from haop.project.placement import HOMES, NotPlaced, Placement
 from haop.runtimes.base import Step
 from haop.runtimes.compose import bundle, logs, preflight
@@ -149,7 +149,7 @@ class ContainerCreator:
             raise _without_home(f"this machine and Docker do not have the same {HOMES}")
         locks.COMMAND.follow(project)
         guard_hold.ACTING.follow(project)
-        records.gather(project.state, project.records)
+        migration.gather(project)
         applied.publish_configuration(project)
 
     def require_nothing_outside(self, names: Iterable[str]) -> None:
@@ -176,14 +176,16 @@ class ContainerCreator:
         """Create the container if it is missing; with the applied copy, as the guard has last seen it."""
         if self._containers.inspect(name) is not None or name in self._spec.application.sidecars:
             return
-        if not self._project.is_applied:
-            self._up(name, report=_ignore_progress)
-            return
-        from haop.docker import definitions  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        project = self._project
+        is_known = self._definition(name).exists() and not guard_hold.down_since(project)
+        if project.is_applied and not project.edits and is_known:
+            from haop.docker import definitions  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        if guard_hold.down_since(self._project) or not self._definition(name).exists():
+            definitions.create(self._containers, name, json.loads(self._definition(name).read_bytes()))
+        elif project.uses_folder:
+            self._up(name, report=_ignore_progress)
+        else:
             raise HaopError(f"{name} has no container", hint=only_up("create it"))
-        definitions.create(self._containers, name, json.loads(self._definition(name).read_bytes()))
 
     def remember(self, name: str) -> None:
         """Store the definition of a container for `ensure`; only once, because a drill may disconnect it later."""
@@ -289,7 +291,7 @@ class Stack:
 
     @cached_property
     def compose(self) -> Compose:
-        return Compose(self.project.stack / "compose.yaml", self.project.root / ENV)
+        return Compose(self.project.stack / "compose.yaml", applied.env_path(self.project))
 
     def is_running(self, name: str) -> bool:
         """Whether the container is running, not paused and not waiting for a restart."""

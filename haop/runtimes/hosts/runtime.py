@@ -19,7 +19,7 @@ from haop.model.config.hosts import ALL_ADDRESSES, PROXY, TUNNEL, VOTER, WATCHER
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
-from haop.project import Project
+from haop.project import Project, applied
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
@@ -177,6 +177,7 @@ class HostsRuntime(Runtime):
             unreachable = on_each(self._stacks, partial(make, report=report))
             # After `haop down`, `check` had no container to read.
             shared_files.resolve_version(self._project, self._shared())
+            applied.publish_configuration(self._project)
             reachable = {name: stack for name, stack in self._stacks.items() if name not in unreachable}
             on_each(reachable, partial(provide, report=report))
             init_scripts.provide(self._project, self._stacks)
@@ -398,6 +399,7 @@ class HostsRuntime(Runtime):
             self.guests.delete()
         if volumes and not unreachable:
             deployment.write(self._project, deployment.Deployment())
+            applied.delete(self._project)
         if unreachable:
             what = "nothing was deleted" if volumes else "its nodes may still be running"
             raise Degraded(f"{', '.join(unreachable)} did not answer: {what}", hint="run it again once it answers")

@@ -89,7 +89,11 @@ def share(stack: HostStack, project: Project, node: str) -> None:
 
 
 def _own(project: Project) -> dict[str, str]:
-    return {name: path.read_text(encoding="utf-8") for name in _NAMES if (path := project.root / name).exists()}
+    files = {ENV: project.text(ENV).replace("\r\n", "\n").replace("\r", "\n")}
+    for name in _NAMES:
+        if name != ENV and (path := project.root / name).exists():
+            files[name] = path.read_text(encoding="utf-8")
+    return files
 
 
 def _known(project: Project) -> Shared | None:

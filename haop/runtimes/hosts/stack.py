@@ -18,7 +18,7 @@ from haop.model.config.hosts import VOTER, WATCHDOG, HostSpec, watchdog_hint
 from haop.model.config.spec import node_image
 from haop.model.hint import only_up
 from haop.model.service import Kind, Service
-from haop.project import ENV, Project
+from haop.project import Project, applied
 from haop.runtimes.compose import preflight
 from haop.runtimes.hosts import ssh
 from haop.system import package
@@ -98,7 +98,7 @@ class HostStack:
     def _compose_in(self, folder: Path) -> "Compose":
         from haop.docker.compose import Compose  # noqa: PLC0415 - see above
 
-        return Compose(folder / f"{self.host.name}.yaml", self._project.root / ENV, ssh.engine(self.host))
+        return Compose(folder / f"{self.host.name}.yaml", applied.env_path(self._project), ssh.engine(self.host))
 
     @cached_property
     def sources(self) -> tuple[set[str], set[str]]:

@@ -1,0 +1,183 @@
+"""Opens the project or the cluster for a command, and refuses a command that it does not allow."""
+
+import os
+from contextlib import suppress
+from enum import Enum, auto
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from haop.cli.options import become_owner, folder
+from haop.errors import HaopError, Refused, SettingsRejected
+
+if TYPE_CHECKING:
+    from haop.cluster import Cluster
+    from haop.operations.wishes import Wishes
+    from haop.project import Project
+
+_ON_A_FOLLOWER = {
+    "up", "down", "status", "render", "rebuild", "follow", "promote", "logs", "events", "psql", "dsn", "doctor",
+    "report", "metrics", "notify", "guard", "salvage", "drill follower",
+}  # fmt: skip
+_PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
+_STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}  # they write records, also beside another command
+
+
+class Reads(Enum):
+    """The configuration that a command works with."""
+
+    APPLIED = auto()
+    FOLDER = auto()
+    FOLDER_IF_VALID = auto()
+
+
+def open_cluster(
+    ctx: typer.Context, *, changing: str | None = None, replacing: bool = False, reads: Reads = Reads.APPLIED
+) -> "Cluster":
+    """The cluster of the project that contains the working folder.
+
+    Args:
+        ctx: the command's context.
+        changing: the command, if it changes the cluster: it then holds the cluster's lock, except while it asks.
+        replacing: it replaces the data of nodes that do not run; the guard is idle until there is a primary.
+        reads: if a changing command reads the folder, what differs there is printed.
+
+    Raises:
+        Refused: another haop command, or the guard, is changing the cluster.
+    """
+    from haop.cli.copies import require_own_folder
+    from haop.cluster import Cluster, command_lock
+    from haop.project import migration
+
+    root = enter_project(ctx)
+    wanted = _read(root, reads, has_data=not replacing)
+    _warn_of_broken_folder(wanted.project)
+    _require_allowed(ctx, wanted.project, changing)
+    cluster = Cluster.of(wanted.project)
+    own_folder = require_own_folder(cluster, _command(ctx), ctx.params)
+    if _command(ctx) in _STEER_THE_GUARD:
+        migration.run(cluster.project)
+    if not changing:
+        return cluster
+    ctx.with_resource(command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing))
+    if not (ctx.params.get("dry_run") or ctx.params.get("check")):
+        migration.run(cluster.project, own_folder)
+    wanted = _read(root, reads, has_data=not replacing)  # the last holder of the lock may have applied, or been killed
+    _require_allowed(ctx, wanted.project, changing)
+    _announce(wanted, ends_with_status=changing == "up")
+    return cluster if wanted.project == cluster.project else Cluster.of(wanted.project)
+
+
+def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Reads.APPLIED) -> "Project":
+    """The project that contains the working folder.
+
+    Args:
+        ctx: the command's context.
+        as_root: the command stays root, because it changes the machine; the project is read with its owner's rights.
+        reads: which configuration.
+
+    Raises:
+        Refused: there is no project, or its owner cannot run haop.
+    """
+    from haop import project
+    from haop.system import privileges
+
+    if as_root and os.geteuid() == 0 and (owner := privileges.owner(root := project.find(folder(ctx)))):
+        with owner.files():
+            return project.load(root)
+    loaded = _read(enter_project(ctx), reads).project
+    _warn_of_broken_folder(loaded)
+    return loaded
+
+
+def enter_project(ctx: typer.Context) -> Path:
+    """The project's folder. Root switches to its owner, and prints that it does."""
+    from haop import project
+
+    root = project.find(folder(ctx))
+    become_owner(root, (root / project.CONFIG).resolve())
+    return root
+
+
+def lead_out(ctx: typer.Context, error: HaopError) -> None:
+    """Replace a hint whose command would be refused, because this one has left its work unfinished.
+
+    Also one about a parameter that is a key of another table. A refusal may be about a key that is not applied.
+    """
+    if not (project := ctx.meta.get(_PROJECT)):
+        return
+    from haop.cli.output.console import warn
+    from haop.model.config.reading import stray_key_hint
+    from haop.operations import wishes
+    from haop.project import CONFIG, unfinished
+
+    if isinstance(error, SettingsRejected) and error.unknown_parameter:
+        error.hint = stray_key_hint(project.root / CONFIG, key=error.unknown_parameter) or error.hint
+    with suppress(OSError):
+        error.hint = unfinished.leading_out(project, error.hint)
+        if isinstance(error, Refused) and not wishes.problem(project):
+            for finding in wishes.findings(project):
+                warn(finding.message, unfinished.leading_out(project, finding.hint))
+
+
+def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "Wishes":
+    from haop.operations import wishes
+    from haop.project import load
+
+    opened = load(root)
+    if reads is Reads.APPLIED or (reads is Reads.FOLDER_IF_VALID and wishes.problem(opened)):
+        return wishes.Wishes(opened, {})
+    return wishes.read(opened, has_data=has_data)
+
+
+def _warn_of_broken_folder(project: "Project") -> None:
+    from haop.operations import wishes
+
+    if error := wishes.problem(project):
+        from haop.cli.output.console import warn
+
+        applied_to = f"that the last haop up applied to {project.spec.name}"
+        warn(f"{error.message}; this command uses the configuration {applied_to}", error.hint)
+
+
+def _announce(wanted: "Wishes", *, ends_with_status: bool) -> None:
+    from haop.cli.dialogue import Terminal
+
+    terminal = Terminal()
+    if wanted.changes:
+        terminal.announce("the folder changes the applied configuration:")
+    for key, change in wanted.changes.items():
+        terminal.announce(f"  {key}: {change}")
+    if not ends_with_status:
+        for finding in wanted.kept:
+            terminal.warn(finding.message, finding.hint)
+
+
+def _require_allowed(ctx: typer.Context, project: "Project", changing: str | None) -> None:
+    from haop.project import unfinished
+
+    command = changing or str(ctx.info_name)
+    ctx.meta[_PROJECT] = project
+    unfinished.require_allowed(project, command, changing=bool(changing))
+    if project.spec.follows and not {_command(ctx), _command(ctx).partition(" ")[0]} & _ON_A_FOLLOWER:
+        hint = "run it on the machine that takes the writes; to take them here: haop promote"
+        unfinished.require_allowed(project, command, changing=True)  # a promotion that has begun
+        raise Refused(f"this cluster follows another machine, so haop {_command(ctx)} does not work here", hint=hint)
+    if project.is_home_foreign:
+        raise Refused(
+            f"the cluster's records in {project.home} belong to another user", hint="take them over: haop join"
+        )
+    # `up` and `render` find out whether the cluster can have a home.
+    if project.is_home_closed and (changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD):
+        from haop.docker import engine
+
+        engine.connect().close()  # the usual cause is that this user may not use Docker
+        raise Refused(
+            f"you may not enter {project.home}, which has the cluster's records",
+            hint="join the group of Docker's socket, and log in again: sudo usermod -aG docker $USER",
+        )
+
+
+def _command(ctx: typer.Context) -> str:
+    return ctx.command_path.partition(" ")[2]

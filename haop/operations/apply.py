@@ -1,0 +1,61 @@
+"""The one function that changes which configuration a cluster runs."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from haop.cluster import Cluster
+from haop.errors import ConnectionFailed
+from haop.model.service import Service
+from haop.operations import render
+from haop.project import applied, config_file, data_version
+from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
+
+
+class Applied(NamedTuple):
+    cluster: Cluster
+    outdated: Sequence[str]  # the running services that need a restart for it
+
+
+def apply(cluster: Cluster, progress: Progress, services: Mapping[str, Service] | None = None) -> Applied:
+    """Make the cluster's configuration the applied one, and create these services for it; by default all.
+
+    It never reads `haop.toml` or `.env`: a cluster that was opened with its applied configuration gets that again,
+    with only haop's own edits. Nothing is started or restarted.
+
+    Raises:
+        Refused: the configuration is the folder's, and a file of `stack/` was edited by hand.
+    """
+    project = cluster.project
+    render.write_stack(cluster, progress)
+    if services is None:
+        services = cluster.services()  # it issues the certificates that are staged
+    config_file.save_edits(project)
+    applied.stage(project, cluster.runtime.applied_files)
+    outdated = cluster.runtime.create(services, progress.step)
+    with suppress(ConnectionFailed):  # etcd may not run yet; `confirm` shares it once it does
+        _share(cluster)
+    return Applied(replace(cluster, project=applied.as_applied(project)), outdated)
+
+
+def confirm(cluster: Cluster) -> None:
+    """Record that a primary runs with the applied configuration."""
+    with tolerated("the applied configuration was not recorded", ConnectionFailed, OSError):
+        data_version.remember(cluster.project)
+        _share(cluster)
+
+
+def _share(cluster: Cluster) -> None:
+    """Over several hosts, let the other operators' commands see the configuration."""
+    if cluster.project.spec.hosts:
+        from haop.project import shared_configuration  # noqa: PLC0415 - only such a cluster needs etcd's client
+
+        shared_configuration.write(cluster.project)
+
+
+def saved(cluster: Cluster) -> Cluster:
+    """Write haop's edits into the folder at once, for a change that has happened even if nothing is applied."""
+    config_file.save_edits(cluster.project)
+    return replace(cluster, project=replace(cluster.project, edits=()))

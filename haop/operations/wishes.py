@@ -1,0 +1,221 @@
+"""What the folder asks of a cluster. No edit of it undoes what has happened to the cluster: only a command does."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+from haop.errors import BadConfiguration, HaopError, Refused
+from haop.model.authentication import ADMIN_KEY
+from haop.model.config import reading
+from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
+from haop.project import CONFIG, ENV, Edit, Project, data_version, differences, identity, loading, relation
+from haop.project.names import ID_KEY
+
+_REWRITE = "to get the cluster's own, move {} away, then: haop join"
+
+
+@dataclass(frozen=True, slots=True)
+class Wishes:
+    project: Project  # with the folder's configuration, and the facts that it contradicts
+    changes: Mapping[str, str]  # what applying it would change, by key
+    kept: tuple[Finding, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Fact:
+    message: str
+    hint: str  # names the command that owns it
+    edit: Edit  # writes it into the folder's text
+
+
+def read(opened: Project, *, has_data: bool = True) -> Wishes:
+    """Compare the folder with a project that `load` has opened. Writes nothing.
+
+    Args:
+        opened: the project.
+        has_data: false if the data are about to come from a backup, which may be of any version.
+
+    Raises:
+        Refused: the folder's files cannot be used.
+    """
+    if not opened.is_applied:
+        return Wishes(opened, {})
+    if identity.is_peer(opened.records, identity.id_in(opened.root)):
+        message = f"{CONFIG} and {ENV} are those of the other machine; this cluster keeps its own"
+        return Wishes(opened, {}, (_finding(message, _REWRITE.format("both")),))
+    written = loading.load_folder(opened.root)
+    _require_same_runtime(opened, written)
+    facts = [*_identity(opened, written), *_relation(opened, written), *_adoption(opened, written)]
+    if has_data:
+        facts += _version(opened, written)
+    project = replace(loading.edited(written, *(fact.edit for fact in facts)), edits=())  # the folder stays the user's
+    project.secrets(exposed=True)
+    kept = tuple(_finding(fact.message, fact.hint) for fact in facts)
+    return Wishes(project, differences.unapplied(opened, project), kept)
+
+
+def problem(opened: Project) -> Refused | None:
+    """Why the folder's files cannot be applied; None if they can."""
+    if _differs(opened):
+        try:
+            read(opened)
+        except Refused as error:
+            return error
+    return None
+
+
+def findings(opened: Project) -> Iterator[Finding]:
+    """How the folder differs from the cluster. That is information: nothing that runs reads the folder."""
+    if not _differs(opened):
+        return
+    try:
+        wishes = read(opened)
+    except Refused as error:
+        yield _not_applied(f"the folder cannot be applied: {error.message}", error.hint)
+        return
+    yield from wishes.kept
+    wanted, running = wishes.project.spec.postgres, opened.spec.postgres
+    if wanted > running:
+        hint = f"set postgres = {running} again; to upgrade: haop upgrade --to {wanted}"
+        yield _finding(f"{CONFIG} names PostgreSQL {wanted}, but the cluster has {running}", hint)
+    elif wishes.changes:
+        yield _not_applied(
+            f"changed in the folder, and not applied: {', '.join(wishes.changes)}", Hint("apply it: haop up", "up")
+        )
+
+
+def _differs(opened: Project) -> bool:
+    if not (opened.is_applied and opened.uses_folder):
+        return False
+    try:
+        return any(reading.read_bytes(opened.root / name) != opened.text(name).encode() for name in (CONFIG, ENV))
+    except (OSError, reading.LimitError):
+        return True
+
+
+def _require_same_runtime(opened: Project, written: Project) -> None:
+    if (runtime := opened.spec.runtime) != written.spec.runtime:
+        raise BadConfiguration(
+            f'the cluster has runtime = "{runtime}"; with "{written.spec.runtime}" it would start empty',
+            hint=f"set it again in {CONFIG}; to take the data to several hosts: haop move; "
+            "for a new cluster, run haop init in another folder",
+        )
+
+
+def _identity(opened: Project, written: Project) -> Iterator[_Fact]:
+    from haop.project import env_file  # noqa: PLC0415 - `haop status` loads this module
+
+    applied, wanted = (env_file.values(each.text(ENV)) for each in (opened, written))
+    keys = []
+    if opened.spec.deployment.in_containers and applied.get(ID_KEY) != wanted.get(ID_KEY):
+        keys.append(ID_KEY)
+    if applied.get(ADMIN_KEY) and not wanted.get(ADMIN_KEY):  # haop would take over the application's superuser
+        keys.append(ADMIN_KEY)
+    for key in keys:
+        edit = Edit(ENV, partial(env_file.with_values, changes={key: applied[key]}))
+        yield _Fact(f"{ENV} lacks the {key} of this cluster, which keeps it", _REWRITE.format(ENV), edit)
+
+
+def _relation(opened: Project, written: Project) -> Iterator[_Fact]:
+    is_related = relation.exists(opened.records)
+    if is_related and opened.spec.has_link and not written.spec.has_link:
+        message = f"{CONFIG} has no [follow], but the cluster keeps its relation to the other machine"
+        yield _Fact(message, "only this ends it: haop follow --stop", _keys(opened, "follow"))
+    if not is_related and not opened.spec.has_link and written.spec.has_link:
+        message = f"{CONFIG} has [follow], but no other machine is paired with this one"
+        yield _Fact(message, "remove the table; haop follow on the other machine writes it", _keys(opened, "follow"))
+
+
+def _adoption(opened: Project, written: Project) -> Iterator[_Fact]:
+    applied, wanted = opened.whole.spec, written.whole.spec
+    hint = "only this ends the adoption: haop adopt --undo"
+    if (service := applied.application.service) and service != wanted.application.service:
+        keys = ["endpoint.service", "endpoint.port", "endpoint.stop_with_stack"] if wanted.endpoint else ["endpoint"]
+        message = f'{CONFIG} lacks service = "{service}" under [endpoint], but the cluster keeps that adopted service'
+        yield _Fact(message, hint, _keys(opened, *keys))
+    for node in wanted.nodes:
+        volume = applied.application.volumes.get(node.name)
+        if not volume or volume == node.volume:
+            continue
+        # The key is the user's if the volume is lost, or if its data were copied to another place.
+        if _exists(volume) and not (node.volume and _exists(node.volume)):
+            message = f'{CONFIG} lacks volume = "{volume}" for {node.name}, but the cluster keeps that adopted volume'
+            yield _Fact(message, hint, _toml_edit(partial(_set_volume, node.name, volume)))
+
+
+def _version(opened: Project, written: Project) -> Iterator[_Fact]:
+    """A newer version is a wish that `haop up` refuses, with the command for it."""
+    version = opened.spec.postgres
+    if written.spec.postgres < version and _has_data_of_its_version(opened):
+        yield _Fact(
+            f"{CONFIG} names PostgreSQL {written.spec.postgres}, but the cluster keeps the {version} of its data",
+            f"write the new version and its programs into {CONFIG}; only this undoes an upgrade: haop upgrade --back",
+            _keys(opened, "cluster.postgres", "compose.image", "local.bindir"),
+        )
+
+
+def _has_data_of_its_version(opened: Project) -> bool:
+    if data_version.read(opened) == opened.spec.postgres:
+        return True
+    from haop.cluster import Cluster  # noqa: PLC0415 - `haop events` loads this module, and needs no server
+
+    try:  # an earlier release, or another operator, has upgraded it
+        nodes = Cluster.of(opened).engine.observe().reachable
+    except HaopError:  # then `haop up` compares the data themselves, and refuses
+        return False
+    return any(node.server.version_num // 10_000 == opened.spec.postgres for node in nodes)
+
+
+def _exists(volume: str) -> bool:
+    from haop.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker.containers import Containers  # noqa: PLC0415 - the same
+
+    try:
+        return volumes.exists(Containers("", None).client, volume)
+    except HaopError:  # a command that needs Docker reports that
+        return True
+
+
+def _keys(opened: Project, *names: str) -> Edit:
+    """The edit that gives these tables, or keys of tables, their applied values."""
+    applied = reading.parse(reading.plain(opened.config))
+
+    def change(document: dict[str, Any]) -> None:
+        for name in names:
+            table, _, key = name.rpartition(".")
+            source = applied.get(table, {}) if table else applied
+            if key in source:
+                target = document.setdefault(table, {}) if table else document
+                target[key] = source[key]
+            else:
+                target = document.get(table, {}) if table else document
+                target.pop(key, None)
+
+    return _toml_edit(change)
+
+
+def _set_volume(name: str, volume: str, document: dict[str, Any]) -> None:
+    for node in document["nodes"]:
+        if node["name"] == name:
+            node["volume"] = volume
+
+
+def _toml_edit(change: Callable[[dict[str, Any]], None]) -> Edit:
+    from haop.project import toml_text  # noqa: PLC0415 - `haop status` loads this module
+
+    def of_text(text: str) -> str:
+        document = toml_text.parse(text)
+        change(document)
+        return toml_text.with_document(text, document)
+
+    return Edit(CONFIG, of_text)
+
+
+def _finding(message: str, hint: str) -> Finding:
+    return Finding(code="folder-overruled", severity=Severity.INFO, message=message, hint=hint)
+
+
+def _not_applied(message: str, hint: str | None) -> Finding:
+    return Finding(code="not-applied", severity=Severity.INFO, message=message, hint=hint)

@@ -1,0 +1,272 @@
+"""`Project`: one configuration of a cluster, the places of its files, and its audit trail."""
+
+import getpass
+import io
+import os
+import re
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from haop.errors import BadConfiguration
+from haop.model.config import reading
+from haop.model.config.deployment import COMPOSE
+from haop.model.config.spec import ClusterSpec
+from haop.model.finding import Finding, Severity
+from haop.project import event_log, identity, records
+from haop.project import placement as placements
+from haop.project.credentials import Secrets
+from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV, STACK, STATE
+from haop.project.placement import Placement
+
+_DEFAULT_PLACEMENT = Placement()
+_VARIABLE = re.compile(r"\$\{\w+[^}]*\}|^\$[A-Z_][A-Z0-9_]*$")
+_SINGLE_QUOTED = re.compile(r"[^=]*=\s*'")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Event:
+    """One line of the audit trail: who ran what, when, with which outcome, for how long."""
+
+    at: datetime
+    actor: str
+    action: str
+    outcome: str
+    node: str | None = None
+    duration_seconds: float | None = None
+    detail: str | None = None
+    phases: Sequence[Mapping[str, Any]] | None = None  # of a failover: event, node, `at` (monotonic clock, seconds)
+    loss: str | None = None  # of a change of the primary, or of lost WAL: a phrase that completes "Lost: "
+
+
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """A change that haop itself makes in `haop.toml` or `.env`. Making it twice changes nothing more."""
+
+    file: str
+    change: Callable[[str], str] = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """A project with one configuration, read and validated."""
+
+    root: Path
+    spec: ClusterSpec
+    home: Path | None = None  # of a Compose cluster; it exists once the stack has been started
+    placement: Placement = _DEFAULT_PLACEMENT
+    is_applied: bool = False  # the configuration is that of the applied copy, not that of the folder
+    uses_folder: bool = True  # the guard does not
+    config: str = field(default="", repr=False)  # the text of `haop.toml`
+    env: str | None = field(default=None, repr=False)  # that of `.env`; None: the folder's, once it is needed
+    edits: tuple[Edit, ...] = ()  # they are in these texts, and not yet in the folder
+
+    def text(self, name: str) -> str:
+        """The content of `haop.toml` or `.env`, with its own line ends. Raises `BadConfiguration`."""
+        if name == CONFIG:
+            return self.config
+        if self.env is not None:
+            return self.env
+        path = self.root / ENV
+        try:
+            return reading.read_bytes(path).decode()
+        except FileNotFoundError as error:
+            hint = "restore it from your backup: it has the passwords of the running cluster"
+            if self.spec.hosts:
+                hint = "read it from a host of the running cluster: haop join"
+            elif self.spec.deployment is COMPOSE or self.applied.is_dir():
+                hint = "read it from the cluster: haop join"
+            raise BadConfiguration(f"{path}: cannot be read ({error.strerror})", hint=hint) from error
+        except (OSError, ValueError) as error:
+            raise BadConfiguration(f"{path}: cannot be read ({error})") from error
+
+    @property
+    def whole(self) -> "Project":
+        """With all nodes and sidecars of `haop.toml`, also if the cluster is a follower."""
+        return replace(self, spec=self.spec.whole or self.spec)
+
+    @property
+    def state(self) -> Path:
+        """The folder of haop's own files in the project: secrets, certificates, local data."""
+        return self.root / STATE
+
+    @property
+    def records(self) -> Path:
+        """The folder of what commands share with the guard: locks, the audit trail, drills, the applied copy."""
+        return identity.records_in(self.root, self.home)
+
+    def record_path(self, name: str) -> Path:
+        """The path of a record that an earlier release, or `haop render`, may have left in `.haop`."""
+        return records.path(self.state, self.records, name)
+
+    @property
+    def is_home_closed(self) -> bool:
+        """Whether this user may not look for the home, and so would neither see the guard's records nor change them."""
+        homes = placements.HOMES
+        is_needed = self.home is not None and not self.placement.no_home
+        return is_needed and homes.is_dir() and not os.access(homes, os.X_OK, effective_ids=True)
+
+    @property
+    def is_home_foreign(self) -> bool:
+        """Whether the home belongs to another user, so that this one would not share the guard's locks."""
+        if not (self.home and os.path.isdir(self.home)):  # noqa: PTH112 - it never raises
+            return False
+        return not os.access(self.home, os.W_OK, effective_ids=True)
+
+    @property
+    def applied(self) -> Path:
+        """The applied copy of `haop.toml`, `.env` and the certificates."""
+        return self.records / APPLIED_CONFIGURATION
+
+    @property
+    def source(self) -> Path:
+        """The folder from which the configuration was read."""
+        return self.applied if self.is_applied else self.root
+
+    @property
+    def stack(self) -> Path:
+        """The folder of the rendered files."""
+        return self.root / STACK
+
+    @property
+    def tls(self) -> Path:
+        """The folder of the cluster's certificate authority, and of the certificates that it has signed."""
+        # Only the folder has the key that signs the certificates of new services.
+        may_need_key = self.edits or self.spec.hosts
+        if self.is_applied and not (may_need_key and (self.authority / "ca.crt").exists()):
+            return self.applied / STATE / "tls"
+        return self.authority
+
+    @property
+    def authority(self) -> Path:
+        """As `tls`, but always in the project's folder, where applications find `ca.crt`."""
+        return self.state / "tls"
+
+    @property
+    def drills(self) -> Path:
+        """The folder of the drills' reports."""
+        return self.records / "drills"
+
+    @property
+    def repository(self) -> Path | None:
+        """The git work tree that contains the folder; None if there is none."""
+        return next((folder for folder in (self.root, *self.root.parents) if (folder / ".git").exists()), None)
+
+    def last_drill_report(self) -> Path | None:
+        """The report of the newest drill that injected a fault; None if there was none."""
+        return max(filter(_drill_time, self.drills.glob("*.json")), default=None)
+
+    def last_drill_at(self) -> datetime | None:
+        return _drill_time(report) if (report := self.last_drill_report()) else None
+
+    def secrets(self, *, exposed: bool = False) -> Secrets:
+        """Read `.env`; `exposed` allows a file that other users can read.
+
+        Raises:
+            BadConfiguration: it is missing, readable by others, or lacks a key.
+        """
+        import dotenv  # noqa: PLC0415 - only commands that connect to servers need it
+
+        path, text = self.source / ENV, reading.plain(self.text(ENV))
+        if not (exposed or self.is_applied) and (mode := path.stat().st_mode) & 0o077:
+            raise BadConfiguration(
+                f"{path}: readable by others (mode {mode & 0o777:o})", hint=f"chmod 600 {shlex.quote(str(path))}"
+            )
+        values = dotenv.dotenv_values(stream=io.StringIO(text), interpolate=False)
+        unused = set() if self.spec.deployment.in_containers else {"cluster_id"}
+        more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
+        remedy = "; or move the file away, and get the applied one: haop join" if self.applied.is_dir() else ""
+        return Secrets.from_environment(values, path, unused, more, remedy)
+
+    def unexpanded_variables(self) -> tuple[Finding, ...]:
+        """A warning for each value of `.env` that looks like a variable; single quotes say that it is none.
+
+        It may be a password, so it is neither expanded nor refused nor printed.
+        """
+        from dotenv.parser import parse_stream  # noqa: PLC0415 - as in `secrets`
+
+        try:
+            lines = {line.key: line for line in parse_stream(io.StringIO(reading.plain(self.text(ENV))))}
+        except BadConfiguration:  # `secrets` reports it
+            return ()
+        return tuple(
+            Finding(
+                code="env-variable",
+                severity=Severity.WARNING,
+                message=f"{key} in {ENV} seems to name a variable; haop does not expand it, and uses the text as it is",
+                hint="write the value itself; if that text is the value, put it between single quotes",
+            )
+            for key, line in lines.items()
+            if _VARIABLE.search(line.value or "") and not _SINGLE_QUOTED.match(line.original.string)
+        )
+
+    def record(
+        self,
+        action: str,
+        outcome: str,
+        *,
+        at: datetime,
+        node: str | None = None,
+        duration_seconds: float | None = None,
+        detail: str | None = None,
+        phases: Sequence[Mapping[str, Any]] | None = None,
+        loss: str | None = None,
+    ) -> Event:
+        """Append to the audit trail."""
+        event = Event(
+            at=at,
+            actor=actor(),
+            action=action,
+            outcome=outcome,
+            node=node,
+            duration_seconds=None if duration_seconds is None else round(duration_seconds, 3),
+            detail=detail,
+            phases=phases,
+            loss=loss,
+        )
+        values = {**asdict(event), "at": event.at.isoformat(timespec="milliseconds")}
+        for optional in ("phases", "loss"):  # unknown to earlier versions of haop
+            if values[optional] is None:
+                del values[optional]
+        event_log.append(self.records, values)
+        return event
+
+    def events(self, since: datetime | None = None) -> Iterator[Event]:
+        """The events of the audit trail, or those since a time; the oldest first."""
+        return _events(event_log.oldest_first(self.records, since))
+
+    def newest_events(self) -> Iterator[Event]:
+        """The events of the audit trail, the newest first; read only as far as needed."""
+        return _events(event_log.newest_first(self.records))
+
+
+def newest_events(root: Path) -> Iterator[Event]:
+    """As `Project.newest_events`, also in a folder whose `haop.toml` cannot be read."""
+    return _events(event_log.newest_first(identity.records_of(root)))
+
+
+def _drill_time(report: Path) -> datetime | None:
+    """The time of a drill, from its id; None for the null drill, or if the file is not a report."""
+    stamp, _, name = report.stem.partition("-")
+    try:
+        return datetime.strptime(stamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC) if name != "null" else None
+    except ValueError:
+        return None
+
+
+def _events(lines: Iterable[Mapping[str, Any]]) -> Iterator[Event]:
+    for values in lines:
+        with suppress(TypeError):  # not an event of haop
+            yield Event(**values)
+
+
+def actor() -> str:
+    """The user who runs haop; with sudo, the user who called it."""
+    try:
+        return os.environ.get("SUDO_USER") or getpass.getuser()
+    except (KeyError, OSError):
+        return str(os.getuid())

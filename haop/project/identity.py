@@ -1,0 +1,108 @@
+"""Finds the home and the records of the cluster that a folder belongs to.
+
+`.env` names the cluster, but that file can be lost, or overwritten from another machine. The home knows its folder.
+"""
+
+import json
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from haop.model.config import reading
+from haop.project import placement, records, relation
+from haop.project.names import CONFIG, ENV, ID_KEY, OWN_FOLDER, STATE
+from haop.system import state_file
+
+
+def home_of(root: Path) -> Path | None:
+    """The home of the folder's cluster. It does not exist before the first start, nor for every kind of cluster."""
+    if root.parent == placement.HOMES:
+        return root
+    written = id_in(root)
+    named = placement.home_of(written) if written else records.linked_home(root / STATE)
+    if named and folder_of(named) == root:
+        return named
+    for home in _homes():
+        folder = folder_of(home)
+        if folder == root and (is_peer(home, written) or _may_describe(root, home)):
+            return home
+        # A follower of 0.3.0 has not recorded its folder.
+        if folder is None and not _is_in_use(named) and is_peer(home, written):
+            return home
+    return named
+
+
+def records_of(root: Path) -> Path:
+    """As `Project.records`, also in a folder whose `haop.toml` cannot be read."""
+    return records_in(root, home_of(root))
+
+
+def records_in(root: Path, home: Path | None) -> Path:
+    return home if home and _is_in_use(home) else root / STATE
+
+
+def cluster_id(env: bytes) -> str | None:
+    """The ID in the content of a `.env`."""
+    if ID_KEY.encode() not in env:
+        return None
+    from haop.project import env_file  # noqa: PLC0415 - only a cluster in containers needs its library
+
+    return env_file.values(env.decode(errors="replace")).get(ID_KEY)
+
+
+def id_in(folder: Path) -> str | None:
+    """The ID in the folder's `.env`; None if that has none, or cannot be read."""
+    with suppress(OSError, reading.LimitError):
+        return cluster_id(reading.read_bytes(folder / ENV))
+    return None
+
+
+def name_in(folder: Path) -> str | None:
+    """The cluster's name in the folder's `haop.toml`; None if that cannot be read."""
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        return str(reading.parse(reading.read_text(folder / CONFIG))["cluster"]["name"])
+    return None
+
+
+def folder_of(home: Path) -> Path | None:
+    """The cluster's own folder, as its home has recorded it."""
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        return Path(json.loads((home / OWN_FOLDER).read_bytes())["path"])
+    return None
+
+
+def is_peer(home: Path, identity: str | None) -> bool:
+    """Whether this is the ID of the cluster that this one follows, or that follows it."""
+    if not identity or identity == home.name:
+        return False
+    for name in (relation.THEIRS, relation.BASE):
+        with suppress(OSError, ValueError, LookupError, TypeError):
+            if cluster_id(json.loads((home / relation.FOLDER / name).read_bytes())[ENV].encode()) == identity:
+                return True
+    return False
+
+
+def release(root: Path) -> None:
+    """Before a new project is written: the cluster of a deleted folder with this path must not take it for its own."""
+    for home in _homes():
+        if folder_of(home) == root.resolve():
+            state_file.remove(home / OWN_FOLDER)
+
+
+def _may_describe(root: Path, home: Path) -> bool:
+    """One machine cannot have two clusters with one name. With another name and ID, it is another cluster's folder."""
+    if name := name_in(root):
+        return name == placement.name_of(home)
+    has_files = (root / CONFIG).exists() or os.path.lexists(root / STATE / records.APPLIED)
+    return has_files and not id_in(root)
+
+
+def _homes() -> list[Path]:
+    try:
+        return sorted(filter(_is_in_use, placement.HOMES.iterdir()))
+    except OSError:  # there is none, or this user may not use Docker
+        return []
+
+
+def _is_in_use(home: Path | None) -> bool:
+    return home is not None and os.path.isdir(home / records.APPLIED)  # noqa: PTH112 - it never raises

@@ -1,0 +1,98 @@
+"""Finds a project's folder, and checks that no other user controls its files."""
+
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import chain
+from pathlib import Path
+
+from haop.errors import Refused
+from haop.model import extends
+from haop.project import identity, records
+from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_SERVICE_FILE, NEXT, STACK, STATE
+from haop.system import privileges
+
+
+def find(start: Path) -> Path:
+    """The project folder of `start`: the nearest folder, from there upwards, that has or had a `haop.toml`.
+
+    In the folder of an application whose database was adopted in place, it is the project that haop's lines in the
+    Compose files name; without them, the subfolder that the adoption created.
+
+    Raises:
+        Refused: there is none.
+    """
+    start = start.resolve()
+    if found := next(filter(is_project, (start, *start.parents)), None):
+        return found
+    if named := _named_by_compose_files(start):
+        return named
+    adopted = adopted_projects(start)
+    if len(adopted) == 1:
+        return adopted[0]
+    hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
+    raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
+
+
+def adopted_projects(application: Path) -> list[Path]:
+    """The projects in an application's folder that have had its database service."""
+    guests = (each for each in application.glob("*/") if os.path.isfile(each / STACK / GUEST_SERVICE_FILE))  # noqa: PTH113 - it never raises
+    return [*filter(is_project, guests)]
+
+
+def _named_by_compose_files(application: Path) -> Path | None:
+    for file in sorted(application.glob("*.y*ml")):
+        with suppress(OSError):
+            named = file.is_file() and extends.folder_in(file.read_text(errors="replace"))
+            if named and is_project(root := (application / named).resolve()):
+                return root
+    return None
+
+
+def is_project(folder: Path) -> bool:
+    if (folder / CONFIG).is_file():
+        return True
+    has_state = os.path.lexists(folder / STATE / records.APPLIED)
+    return has_state and os.path.isdir(identity.records_of(folder) / APPLIED_CONFIGURATION)  # noqa: PTH112 - it never raises
+
+
+def require_own_files(root: Path) -> None:
+    """Refuse symbolic links and special files where haop writes: they may lead to other users' files.
+
+    Another user may have created the project's folder, for example in a git repository. Files of the servers' user in
+    the nodes' folders are used with that user's rights. `haop.toml` is only read and may be a link.
+
+    Raises:
+        Refused: names the first such path.
+    """
+    for path in _written_paths(root):
+        with suppress(FileNotFoundError, PermissionError):
+            mode = path.lstat().st_mode
+            is_own_link = path.parent == root / STATE and records.is_link_to_home(path)
+            if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode) or is_own_link):
+                raise Refused(
+                    f"{path} is a symbolic link or a special file; haop does not write to it",
+                    hint="check where it leads, then remove it; to use another disk, mount it there",
+                )
+
+
+def _written_paths(root: Path) -> Iterator[Path]:
+    """The existing files and folders that haop itself writes."""
+    yield from (root / name for name in (ENV, f"{ENV}.example", ".gitignore", STACK, STATE))
+    for top, folders, files in chain(os.walk(root / STACK), os.walk(root / STATE)):
+        if Path(top) in {root / STATE / "local", root / STATE / "metrics"}:  # there the guard listens on a socket
+            folders.clear()
+            continue
+        # The links of the applied copy are replaced, never written through.
+        links = {CURRENT, NEXT} if Path(top).parent == root / STATE / records.APPLIED else set()
+        yield from (Path(top, name) for name in (*folders, *files) if name not in links)
+        folders[:] = [name for name in folders if not name.startswith("postgres-")]  # a copy of PostgreSQL's package
+
+
+def trusted(root: Path) -> Path:
+    """Returns `root`; raises `Refused` if other users can change its files."""
+    rendered = (f"{STACK}/{path.name}" for path in (root / STACK).glob("*"))
+    privileges.require_trusted(root, CONFIG, ENV, STATE, STACK, *rendered)
+    require_own_files(root)
+    return root

@@ -1,0 +1,31 @@
+"""Brings a cluster's records to their place. Only a command that changes something does that, under the lock."""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from haop.errors import Refused
+from haop.project import Project, identity, locks, own_folder, records
+from haop.project.record_file import Damaged
+
+
+def run(project: Project, own: Path | None = None) -> None:
+    """`own` is the cluster's own folder, if a caller that holds the lock has found it."""
+    if own:
+        with suppress(OSError, Damaged):  # the command may be about to free a full disk
+            own_folder.remember(project, own)
+    if records.are_gathered(project.state, project.records, is_own_folder=_is_own_folder(project)):
+        return
+    # The disk may be full, or another command may be running: the records can be read, and the next command does it.
+    with suppress(OSError, Refused), locks.held(project, "migration"):
+        gather(project)
+
+
+def gather(project: Project) -> None:
+    """For a caller that holds the lock."""
+    records.gather(project.state, project.records, is_own_folder=_is_own_folder(project))
+
+
+def _is_own_folder(project: Project) -> bool:
+    own = identity.folder_of(project.records)
+    return own is None or own == project.root or not os.path.isdir(own)  # noqa: PTH112 - it never raises

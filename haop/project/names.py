@@ -1,0 +1,11 @@
+"""The names of the files and folders of a project."""
+
+from haop.project.records import APPLIED
+
+CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
+SALVAGE = "salvage"  # among the records: WAL that a rewind or a rebuild discarded
+OWN_FOLDER = "folder.json"  # among the records: see `haop.project.own_folder`
+CURRENT, NEXT = ".current", ".new"  # see `haop.project.applied`
+APPLIED_CONFIGURATION = f"{APPLIED}/project/{CURRENT}"  # among the records
+GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
+ID_KEY = "CLUSTER_ID"  # in ENV

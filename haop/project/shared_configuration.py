@@ -1,0 +1,85 @@
+"""The applied `haop.toml` of a cluster over several hosts. etcd has it, because each operator has another folder.
+
+Every node can write to etcd, and the file decides what runs on all hosts. So it is signed with the key of the cluster's
+certificate authority, which no node can read. etcd gets no password: only a signature says which `.env` belongs to it.
+"""
+
+import hmac
+import json
+import queue
+import threading
+from contextlib import suppress
+from dataclasses import dataclass
+
+from haop.errors import ConnectionFailed
+from haop.etcd import client
+from haop.model.config import reading
+from haop.model.service import Endpoint
+from haop.project.base import Project
+from haop.project.names import ENV
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    config: str
+    env_signature: str
+
+    def env_for(self, project: Project) -> str:
+        """The folder's `.env` if that is the applied one; else the project's."""
+        with suppress(OSError, ValueError):
+            written = reading.read_bytes(project.root / ENV).decode()
+            if _signature(project, written) == self.env_signature:
+                return written
+        return project.text(ENV)
+
+
+def write(project: Project) -> None:
+    """Raises `ConnectionFailed` unless etcd has a quorum."""
+    if not _can_sign(project):
+        client.delete(client.members(project.spec), project.tls, _key(project))  # it would be outdated
+        return
+    content = json.dumps({"config": project.config, "env_signature": _signature(project, project.text(ENV))})
+    client.put(client.members(project.spec), project.tls, _key(project), f"{_signature(project, content)} {content}")
+
+
+def read(project: Project) -> Shared | None:
+    """None if etcd does not answer, or has no configuration that an operator has signed."""
+    if not _can_sign(project):
+        return None
+    signature, _, content = _first_answer(project).partition(" ")
+    if not hmac.compare_digest(signature.encode(), _signature(project, content).encode()):
+        return None
+    document = json.loads(content)
+    return Shared(document["config"], document["env_signature"])
+
+
+def _first_answer(project: Project) -> str:
+    """Ask all members at once: a lost host must not delay every command."""
+    members, answers = client.members(project.spec), queue.SimpleQueue[str | None]()
+
+    def ask(member: Endpoint) -> None:
+        answer = None
+        try:
+            with suppress(ConnectionFailed, OSError, ValueError):  # `haop status` reports the member
+                answer = client.get([member], project.tls, _key(project)) or ""
+        finally:
+            answers.put(answer)
+
+    for member in members:
+        threading.Thread(target=ask, args=(member,), name="etcd", daemon=True).start()
+    for _ in members:
+        if (answer := answers.get()) is not None:
+            return answer
+    return ""
+
+
+def _can_sign(project: Project) -> bool:
+    return all((project.tls / name).exists() for name in ("ca.key", "haop.key"))
+
+
+def _signature(project: Project, text: str) -> str:
+    return hmac.new((project.tls / "ca.key").read_bytes(), text.encode(), "sha256").hexdigest()
+
+
+def _key(project: Project) -> str:
+    return f"/haop/{project.spec.name}/applied"
