@@ -12,12 +12,15 @@ from haop.guard import process
 from haop.project import load
 from haop.system import pids
 from haop.system.waiting import wait_until
-from tests import support
+from tests import snapshots, support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project
 from tests.compose import stacks
+from tests.compose.application import Stack
+from tests.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.conftest import REQUIRED
 from tests.copies import assert_refused, copy_of
+from tests.guard.conftest import await_watching
 from tests.releases.versions import (
     CURRENT,
     FIRST,
@@ -63,6 +66,20 @@ def healthy_primary(project: Path, *command: str, old_guard: bool = False) -> st
     assert {each["code"] for each in status["findings"] if each["severity"] != "info"} == baseline_findings(project)
     assert ("guard-outdated" in {each["code"] for each in status["findings"]}) == old_guard
     return status["primary"]
+
+
+def assert_looking_writes_nothing(project: Path, folder: Path) -> None:
+    """A release's records stay as they are until a command changes the cluster. `folder` contains the project."""
+    lines = ("events", "logs --tail 1", "dsn", "metrics", "drill history", "salvage list", "switchover --dry-run")
+    places = (folder, (project / ".haop/guard").resolve().parent)  # the home, found without opening the cluster
+    before = snapshots.take(*places)
+    CURRENT.run(project, "status", code=baseline_exit_code(project))
+    for line in lines:
+        CURRENT.run(project, *line.split())
+    written = snapshots.changed(before, snapshots.take(*places))
+    if load(project).spec.hosts:  # `status` fetches the open losses
+        written = [path for path in written if "/.haop/losses" not in path]
+    assert written == []
 
 
 def without_new_keys(new, old):
@@ -113,6 +130,7 @@ def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
         ("local", FIRST),
         ("local", SECOND),
         pytest.param("local", LAST, marks=pytest.mark.core),
+        ("compose", FIRST),
         ("compose", THIRD),  # the last release without an applied copy
         ("compose", LAST),
         ("hosts", LAST),
@@ -129,6 +147,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
         if commit != FIRST:
             old.run(project, "restore-point", "twenty")
         trail, history = events(old, project), old.json(project, "drill", "history")
+        assert_looking_writes_nothing(project, project)
 
         if runtime != "hosts" and (runtime, commit) != ("local", FIRST):  # a copy of that one shares nothing
             assert_refused(copy_of(project), project, "down --volumes --yes")
@@ -149,6 +168,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
 
         if (runtime, commit) == ("compose", THIRD):
             assert_lost_folder_is_reported(old, project)
+        if runtime == "compose" and commit != LAST:
             move_to_applied_copy(project)
         if commit == FIRST:
             (repository := project.with_name("backups")).mkdir()
@@ -165,6 +185,25 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
         assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out
         CURRENT.run(project, "restore", "--to-name", "twenty", "--yes", code=baseline_exit_code(project))
         assert rows(project) == [*range(1, 21)]
+
+
+@pytest.mark.parametrize("commit", [THIRD, LAST])  # without and with an applied copy
+def test_an_adopted_stack_works_before_and_after_its_first_up(commit, folder):
+    with released(commit) as old, Stack(folder, 17, *SHOP).running() as stack:
+        old.run(folder, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
+        await_watching(stack.cluster)
+        assert_looking_writes_nothing(stack.project, folder)
+        with support.folder() as elsewhere:
+            assert_refused(copy_of(folder, elsewhere / "staging"), stack.project, "adopt --afresh --yes")
+        assert CURRENT.json(folder, "switchover", "--yes")["new_primary"] == "db2"
+        assert stack.await_sql(ROWS) == "1000"
+
+        CURRENT.run(folder, "up", "--yes")
+        stack.compose("up", "--detach", "--wait")
+        fail_over(stack)
+        assert stack.await_sql(ROWS) == "1000"
+        CURRENT.run(folder, "adopt", "--undo", "--yes")  # by the release's record of the adoption
+        assert stack.await_sql(ROWS) == "1000"
 
 
 @pytest.mark.parametrize("commit", [FIRST, LAST])
