@@ -16,7 +16,7 @@ from haop.model.status import NoAnswer
 
 REQUIRE_AUTH_SINCE = 16  # the first libpq with require_auth
 
-POOLER = "haop_pooler"  # PgBouncer's role: may only look up the verifiers of ordinary roles
+POOLER = "haop_pooler"  # PgBouncer's role: may look up the verifiers of ordinary roles, and see a fence
 EXPORTER = "haop_exporter"  # postgres_exporter's role: may read statistics
 # Where postgres is a role of the application, `.env` has that key, and haop logs in as this superuser.
 ADMIN, ADMIN_KEY = "haop_admin", "HAOP_ADMIN_PASSWORD"

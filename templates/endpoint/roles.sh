@@ -2,9 +2,7 @@
 
 # The position shows whether clients write. The time makes each report differ from the last one.
 report_statement() {  # the node's name, expressions for its address and port
-    printf '%s' "PREPARE report AS SELECT '$1', CASE WHEN (pg_stat_file('FENCED.txt', true)).size IS NOT NULL THEN 'fenced 0 0'
-WHEN NOT pg_is_in_recovery() THEN 'primary ' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || ' ' || pg_current_wal_lsn()
-WHEN EXISTS (SELECT FROM pg_stat_wal_receiver) THEN 'standby 0 0' ELSE 'alone 0 0' END, $2, extract(epoch FROM now())"
+    printf '%s' "PREPARE report AS SELECT '$1', $(role_expression "$(fence_test)"), $2, extract(epoch FROM now())"
 }
 
 ip_address() {  # of a host; empty while its name is unknown. A host with a name listens on IPv4 only

@@ -8,6 +8,18 @@ console() {  # seconds, arguments of psql
     PGOPTIONS='' timeout "$seconds" "${bin}psql" -XAtqw -h /proc/self/fd/4 -p "$HAOP_PORT" -U pgbouncer -d pgbouncer "$@" 4<"$state"
 }
 
+# Prints the rows of a SHOW command, with tabs between the columns. Their positions differ between versions of PgBouncer.
+show() {  # the subject; the names of the wanted columns, with spaces
+    console 5 -F "$(printf '\t')" -P tuples_only=off -P footer=off -c "SHOW $1" | awk -F '\t' -v wanted="$2" '
+        BEGIN { count = split(wanted, names, " ") }
+        NR == 1 { for (i = 1; i <= NF; i++) column[$i] = i; next }
+        {
+            row = $column[names[1]]
+            for (i = 2; i <= count; i++) row = row "\t" $column[names[i]]
+            print row
+        }'
+}
+
 reload() { until console 5 -c RELOAD 2>/dev/null || ! script_is_running; do sleep 0.1; done; }  # PgBouncer may be starting
 
 version() {  # PATH may lead to another PgBouncer than the package's

@@ -7,9 +7,8 @@ locked_databases="SELECT datname FROM pg_locks JOIN pg_database ON pg_database.o
 # A database with clients keeps its server connections: without a pooler, the clients would prevent the statement, too.
 close_idle_servers() {
     locked=$(query_primary -c "$locked_databases") || return
-    console 5 -F "$(printf '\t')" -P tuples_only=off -c 'SHOW POOLS' | LOCKED=$locked awk -F '\t' '
-        NR == 1 { for (i = 1; i <= NF; i++) column[$i] = i; next }
-        { clients[$column["database"]] += $column["cl_active"] + $column["cl_waiting"] }
+    show POOLS 'database cl_active cl_waiting' | LOCKED=$locked awk -F '\t' '
+        { clients[$1] += $2 + $3 }
         function reconnect(name) {
             if (name in clients && !clients[name]) { gsub(/"/, "\"\"", name); print "RECONNECT \"" name "\";" }
         }

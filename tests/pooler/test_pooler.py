@@ -1,12 +1,14 @@
 """Clients of the pooler during role changes: a switchover causes no client errors."""
 
 import re
+import select
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
 from haop.errors import Refused
@@ -18,7 +20,7 @@ from haop.pooler.feature import RunningPooler
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.pooler.support import await_writes, clients, connect, pooled, pooler_dsn
+from tests.pooler.support import answers, await_writes, clients, connect, pooled, pooler_dsn
 from tests.support import Quiet
 
 
@@ -72,6 +74,40 @@ def test_pooler_returns_to_primary_after_mistaken_promotion(shop: Cluster) -> No
     shop.runtime.stop(standby)
     rejoin.rebuild(shop, standby, Quiet())
     wait_until(lambda: leads_to(primary), deadline=60, waiting_for="the pooler to come back")
+
+
+def test_fenced_node_gets_no_transactions(shop: Cluster) -> None:
+    primary = support.primary_of(shop)
+
+    def is_writable() -> bool:
+        with suppress(psycopg.Error), closing(connect(make_conninfo(pooler_dsn(shop), connect_timeout=2))) as link:
+            link.pgconn.send_query(b"INSERT INTO pooled VALUES (1)")
+            if select.select([link], [], [], 3)[0] and (result := link.pgconn.get_result()):
+                return result.command_tuples == 1
+        return False
+
+    wait_until(is_writable, deadline=30, waiting_for="a write")
+    support.run_shell_on_node(shop, primary, 'touch "$PGDATA/FENCED.txt"')
+    try:
+        wait_until(lambda: not is_writable(), deadline=15, pause=0.2, waiting_for="the pooler to leave the node")
+        assert not is_writable()
+        wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby")
+    finally:
+        support.run_shell_on_node(shop, primary, 'rm "$PGDATA/FENCED.txt"')
+    wait_until(is_writable, deadline=30, waiting_for="the pooler to come back")
+
+
+def test_pooler_finds_the_primary_with_the_grants_of_an_earlier_release(shop: Cluster) -> None:
+    revoke = "REVOKE EXECUTE ON FUNCTION pg_stat_file(text, boolean) FROM haop_pooler"
+    support.sql(shop, support.primary_of(shop), revoke, database="haop_maintenance")
+    try:
+        shop.runtime.stop("pooler")
+        shop.runtime.start(shop.sidecar("pooler"))
+        wait_until(lambda: answers(pooler_dsn(shop)), deadline=30, waiting_for="the pooler")
+        with connect(pooler_dsn(shop)) as link:
+            assert link.execute("INSERT INTO pooled VALUES (1)").rowcount == 1
+    finally:
+        up(shop, Quiet())
 
 
 def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:

@@ -7,6 +7,9 @@ BEGIN
         ALTER ROLE haop_pooler SET log_min_duration_statement = -1;  -- it waits for changes for seconds
     END IF;
     EXECUTE format('GRANT CONNECT ON DATABASE %I TO haop_pooler', current_database());
+    IF NOT has_function_privilege('haop_pooler', 'pg_stat_file(text, boolean)', 'EXECUTE') THEN
+        GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO haop_pooler;  -- to recognise fenced data
+    END IF;
     CREATE SCHEMA IF NOT EXISTS haop_pooler;
     IF (SELECT NOT rolsuper FROM pg_namespace JOIN pg_roles ON pg_roles.oid = nspowner WHERE nspname = 'haop_pooler') THEN
         RAISE 'the schema haop_pooler of this database belongs to another role; drop it';
