@@ -15,6 +15,7 @@ from pathlib import Path, PurePosixPath
 from haop.cluster import Cluster, adopted_volume
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
+from haop.guard.failed_services import has_its_role
 from haop.model.config.sections import layout
 from haop.model.service import Request, State
 from haop.operations import down
@@ -158,7 +159,9 @@ def _start(cluster: Cluster) -> None:
             services = [each for each in cluster.services().values() if not (each.supervises or each.is_guest)]
             for service in sorted(services, key=lambda each: not _is_primary(cluster, each.name)):
                 found = runtime.state(service.name)
-                if found.state is not State.RUNNING and not found.fenced:  # the guard repairs those afterwards
+                if found.state is State.RUNNING or found.fenced:  # the guard repairs a fenced node afterwards
+                    continue
+                if _may_run(project, service.name):
                     runtime.start(service)
             forget(project)
     except HaopError as error:
@@ -167,6 +170,11 @@ def _start(cluster: Cluster) -> None:
         _tell(cluster, "say", problem)
         if not isinstance(error, Refused):
             raise  # it is tried again
+
+
+def _may_run(project: Project, name: str) -> bool:
+    """A superseded machine must write no backups. Asked before each start: the link may just have learnt of it."""
+    return name in project.spec.as_follower().sidecars or has_its_role(project)
 
 
 def _is_primary(cluster: Cluster, name: str) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.problems import Problems, describe_error
-from haop.project import guard_hold, locks, relation, replacement
+from haop.project import Project, guard_hold, locks, relation, replacement
 from haop.project.audit import record
 from haop.project.relation import Stage
 from haop.system.clock import scaled
@@ -51,5 +51,10 @@ def _may_start(cluster: Cluster) -> bool:
         and replacement.Task.ARCHIVE in replaced.tasks
     ):
         return False
+    return has_its_role(project)
+
+
+def has_its_role(project: Project) -> bool:
+    """Whether the cluster is still the source, or the follower, as which the guard has opened it."""
     own = relation.read(project.records)
     return own is None or own.stage is (Stage.FOLLOWER if project.spec.follows else Stage.SOURCE)

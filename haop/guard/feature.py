@@ -42,8 +42,7 @@ class GuardFeature(Feature):
             NotPlaced: the guard does not start as a service.
         """
         project = cluster.project
-        if guard_hold.down_since(project):
-            guard_hold.resume(project)
+        guard_hold.end_stop(project)
         application_stack.forget(project)
         cron.verify(project)
         if cluster.deployment.has_service_network:
@@ -126,6 +125,7 @@ class GuardFeature(Feature):
             process.forget_status(cluster.project)
 
     def after_deletion(self, cluster: Cluster) -> None:
+        guard_hold.forget_kept_pause(cluster.project)
         if not cluster.project.spec.application.volumes:  # that volume stays
             self.forget_timelines(cluster)
 

@@ -110,7 +110,7 @@ class Stops:
                     _LOG.info("the nodes were started again: the guard watches")
                     self._is_unrecorded = False
                     if self.is_recorded():
-                        guard_hold.resume(self._cluster.project)
+                        guard_hold.end_stop(self._cluster.project)
         return True
 
     def _have_started(self, now: float) -> bool:

@@ -40,6 +40,11 @@ class Pause:
     seconds: float = 0.0  # its end, in seconds of that boot
 
     @property
+    def is_for_stop(self) -> bool:
+        """Whether haop has set it for nodes that are stopped on purpose; else it is an operator's."""
+        return self.why in {DOWN, STOPPED, REPLACING}
+
+    @property
     def summary(self) -> str:
         """Its end, who set it, and the reason."""
         end = (
@@ -202,7 +207,7 @@ def holder(project: Project) -> Mapping[str, Any] | None:
 
 
 def pause(project: Project, seconds: float | None, why: str) -> Pause:
-    """Pause the guard for so many seconds; None: indefinitely."""
+    """Pause the guard for so many seconds; None: indefinitely. A stop keeps an operator's pause for `end_stop`."""
     now = moment()
     new_pause = Pause(
         why=why,
@@ -212,6 +217,11 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
         until=None if seconds is None else (now.wall + timedelta(seconds=seconds)).isoformat(timespec="seconds"),
         seconds=now.seconds + (seconds or 0.0),
     )
+    former = paused(project)
+    if not (former and new_pause.is_for_stop):
+        forget_kept_pause(project)
+    elif not former.is_for_stop:
+        state_file.replace(_kept_pause_file(project), json.dumps(asdict(former)))
     state_file.replace(_pause_file(project), json.dumps(asdict(new_pause)))
     return new_pause
 
@@ -219,8 +229,27 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
 def resume(project: Project) -> Pause | None:
     """End the pause; returns the pause that was ended."""
     ended = paused(project)
+    forget_kept_pause(project)
     state_file.remove(_pause_file(project))
     return ended
+
+
+def end_stop(project: Project) -> None:
+    """The nodes run again: end the pause of their stop. An operator's pause from before goes on until its own end."""
+    if not down_since(project):
+        return
+    try:
+        _kept_pause_file(project).replace(_pause_file(project))
+    except FileNotFoundError:
+        if down_since(project):  # else the guard and `haop up` have both come here, and the other was first
+            state_file.remove(_pause_file(project))
+    else:
+        state_file.sync_folder(_pause_file(project).parent)
+
+
+def forget_kept_pause(project: Project) -> None:
+    """Let no pause of an operator come back after the present stop."""
+    state_file.remove(_kept_pause_file(project))
 
 
 def paused(project: Project, now: Moment | None = None) -> Pause | None:
@@ -242,7 +271,7 @@ def paused(project: Project, now: Moment | None = None) -> Pause | None:
 def down_since(project: Project) -> datetime | None:
     """Since when the cluster is stopped on purpose; None if it has been started again."""
     pause = paused(project)
-    return datetime.fromisoformat(pause.at) if pause and pause.why in {DOWN, STOPPED, REPLACING} else None
+    return datetime.fromisoformat(pause.at) if pause and pause.is_for_stop else None
 
 
 def lock_file(project: Project) -> Path:
@@ -260,6 +289,10 @@ def _promotion_file(project: Project) -> Path:
 
 def _pause_file(project: Project) -> Path:
     return _file(project, "pause.json")
+
+
+def _kept_pause_file(project: Project) -> Path:
+    return _file(project, "kept-pause.json")  # a guard of an earlier release could not read another key in pause.json
 
 
 def _file(project: Project, name: str) -> Path:

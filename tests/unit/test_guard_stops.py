@@ -44,3 +44,29 @@ def test_the_pause_ends_once_all_nodes_run(stopped):
     assert (watcher.is_stopped(), watcher.is_recorded()) == (True, True)
     docker.running = {"db1", "db2"}
     assert (watcher.is_stopped(), watcher.is_recorded()) == (True, False)
+
+
+def pause_after_start(stopped):
+    watcher, docker = stopped
+    docker.running = {"db1", "db2"}
+    assert watcher.is_stopped()
+    return guard_hold.paused(watcher._cluster.project)
+
+
+@pytest.mark.parametrize("seconds", [1800, None])
+@pytest.mark.parametrize("reasons", [[guard_hold.STOPPED], [guard_hold.REPLACING, guard_hold.DOWN]], ids=len)
+def test_an_operators_pause_outlasts_a_stop(stopped, seconds, reasons):
+    project = stopped[0]._cluster.project
+    own = guard_hold.pause(project, seconds, "disk snapshot")
+    for why in reasons:
+        guard_hold.pause(project, None, why)
+    assert pause_after_start(stopped) == own
+
+
+def test_a_pause_that_was_ended_during_a_stop_does_not_come_back(stopped):
+    project = stopped[0]._cluster.project
+    guard_hold.pause(project, 1800, "disk snapshot")
+    guard_hold.pause(project, None, guard_hold.STOPPED)
+    guard_hold.resume(project)
+    guard_hold.pause(project, None, guard_hold.STOPPED)
+    assert pause_after_start(stopped) is None

@@ -1,0 +1,40 @@
+"""What the guard starts with the application's stack."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from haop.cluster import adopted_volume
+from haop.guard import application_stack
+from haop.model.service import ServiceState, State
+from haop.project import load, relation
+from haop.project.relation import Relation, Stage
+from haop.system import state_file
+from tests import support
+
+
+@pytest.mark.parametrize(("stage", "expected"), [
+    (Stage.SOURCE, {"db1", "db2", "backup", "endpoint"}),
+    (Stage.YIELDED, {"endpoint"}),
+    (Stage.SUPERSEDED, {"endpoint"}),
+])  # fmt: skip
+def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(folder, monkeypatch, stage, expected):
+    root = support.make_project(folder / "shop", endpoint=True).project.root
+    with (root / "haop.toml").open("a") as config:
+        config.write(f'\n[backup]\nrepository = "{folder}/backups"\n')
+    project, started = load(root), set()
+    names = ("db1", "db2", "backup", "endpoint")
+    cluster = SimpleNamespace(
+        project=project,
+        services=lambda: {name: SimpleNamespace(name=name, supervises=False, is_guest=False) for name in names},
+        may_be_primary=lambda name: name == "db1",
+        runtime=SimpleNamespace(state=lambda _: ServiceState(State.STOPPED), start=lambda each: started.add(each.name)),
+    )
+    monkeypatch.setattr(application_stack, "_runs_since", lambda *_: True)
+    monkeypatch.setattr(adopted_volume, "require_own_files", lambda _: None)
+    state_file.replace(application_stack._record(project), "2026-01-31T12:00:00+00:00")
+    relation.write(project.records, Relation(stage=stage, peer="second"))
+
+    application_stack._start(cluster)
+
+    assert (started, application_stack.stopped_at(project)) == (expected, None)
