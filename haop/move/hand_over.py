@@ -19,6 +19,7 @@ from haop.model.config.spec import slot_of
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, State
 from haop.move import services
+from haop.move.stage import Stage, stage_of
 from haop.operations import outage, render, status, up
 from haop.operations.apply import apply
 from haop.postgres import examine
@@ -58,24 +59,36 @@ class _Outage(outage.Outage):
         super().__init__(old, progress, outage.stopped_routes(old))
         self._old, self._new = old, new
 
+    @property
+    def _stage(self) -> Stage:
+        return stage_of(self.project, self._new.project)
+
     def cause(self) -> str | None:
-        if moved.departure(self.project):
+        if self._stage is Stage.DEPARTED:
             return next(iter(outage.causes(self._new)), None)
-        return super().cause() or ("its address may lead to the copy" if intent.read(self.project) else None)
+        if self._stage is Stage.STOPPING:
+            return super().cause() or "its address may lead to the copy"
+        return super().cause()
 
     def start(self) -> None:
-        if moved.departure(self.project):
+        if self._stage is Stage.DEPARTED:
             move(self._old, self._new, self.progress, lambda: None)
         else:
             super().start()
 
     def result(self) -> str:
-        return f"{super().result()}, in {(self._new if moved.departure(self.project) else self._old).project.root}"
+        serving = self._new if self._stage is Stage.DEPARTED else self._old
+        return f"{super().result()}, in {serving.project.root}"
 
     def remedy(self) -> str:
         old, new = self.project.root, self._new.project.root
-        onward = f"{old} move {new}" if self._new.project.spec.hosts else f"{new} move --back"
-        return f"remove the cause, then: haop -C {onward if moved.departure(self.project) else f'{old} up'}"
+        if self._stage is not Stage.DEPARTED:
+            command = f"haop -C {old} up"
+        elif self._new.project.spec.hosts:
+            command = f"haop -C {old} move {new}"
+        else:
+            command = f"haop -C {new} move --back"
+        return f"remove the cause, then: {command}"
 
 
 def _move(
@@ -84,21 +97,16 @@ def _move(
     # Without its own event, the new cluster's notifier would report the promotion as a failover.
     with audited(old.project, "move") as outcome, audited(new.project, "move") as arrival:
         outcome.detail, arrival.detail = f"to {new.project.root}", f"from {old.project.root}"
+        if stage_of(old.project, new.project) is not Stage.DEPARTED:
+            _hand_over(old, new, progress, confirm, before_stop)
         departure = moved.departure(old.project)
-        if departure and Path(departure.to) != new.project.root:
+        assert departure
+        if Path(departure.to) != new.project.root:
             raise Refused(
                 f"this cluster has moved to {departure.to}", hint=f"move that one: haop -C {departure.to} move ..."
             )
-        if departure is None:
-            departure = _hand_over(old, new, progress, confirm, before_stop)
         if not new.engine.observe().primary:
-            if old.engine.observe().primary:
-                moved.set_departure(old.project, None)  # it was started again; clients may have written since
-                raise HaopError(f"the cluster in {old.project.root} accepts writes again", hint="repeat the command")
-            _engine(old).seal()
-            intent.clear(old.project)
-            moved.set_departure(new.project, None)  # before promotion: both must never be marked as moved
-            _engine(new).take_over(Lsn.parse(departure.last), progress)
+            _promote(old, new, Lsn.parse(departure.last), progress)
     services.stop(old)
     replacement.begin(new.project, "move")
     moved.set_departure(new.project, None)
@@ -174,16 +182,17 @@ def _engine(cluster: Cluster) -> Replaceable:
 
 def _hand_over(
     old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None], before_stop: Callable[[], None]
-) -> moved.Departure:
-    """Clone the old cluster into the new one, then stop the old one permanently."""
+) -> None:
+    """Clone the old cluster into the new one, then stop the old one permanently: up to `Stage.DEPARTED`."""
     old_engine, new_engine, runtime = _engine(old), _engine(new), new.runtime
-    if intent.read(old.project):
+    if stage_of(old.project, new.project) is Stage.STOPPING:
         # An earlier move was interrupted while it stopped the nodes.
         up.up(old, progress, lambda _plan: True, declarations=False)
     primary = primary_of(old)
     endpoint = old.runtime.endpoint(primary)
     _check_target(new, endpoint)
-    _stop_edited_copy(new, progress)
+    if stage_of(old.project, new.project) is Stage.COPYING:
+        _stop_edited_copy(new, progress)
     with runtime.reverse_tunnel(endpoint) as reachable:
         moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         apply(new, progress, new.engine.services())
@@ -211,14 +220,23 @@ def _hand_over(
         except HaopError as error:
             hint = "nothing was promoted; remove the cause, then repeat the command"
             raise HaopError(f"the move failed: {error.message}", hint=hint) from error
-        departure = moved.Departure(str(new.project.root), primary, str(last))
-        moved.set_departure(old.project, departure)
-        return departure
+        moved.set_departure(old.project, moved.Departure(str(new.project.root), primary, str(last)))
+
+
+def _promote(old: Cluster, new: Cluster, last: Lsn, progress: Progress) -> None:
+    """Fence the old cluster, which has departed, and let the new one take the writes."""
+    if old.engine.observe().primary:
+        moved.set_departure(old.project, None)  # it was started again; clients may have written since
+        raise HaopError(f"the cluster in {old.project.root} accepts writes again", hint="repeat the command")
+    _engine(old).seal()
+    intent.clear(old.project)
+    moved.set_departure(new.project, None)  # before promotion: both must never be marked as moved
+    _engine(new).take_over(last, progress)
 
 
 def _stop_edited_copy(new: Cluster, progress: Progress) -> None:
     """Apply what the operator has changed since an earlier attempt, while a restart of the nodes costs no client."""
-    if new.project.spec.hosts and moved.arrival(new.project) and render.check(new.project, new.stack()).stale:
+    if new.project.spec.hosts and render.check(new.project, new.stack()).stale:
         new.runtime.check_programs(new.settings(), progress.step)
         with progress.step(f"stop the copy, whose {CONFIG} has changed"):
             for node in new.project.spec.nodes:
