@@ -13,7 +13,7 @@ from docker.errors import APIError, NotFound
 
 from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer, Override
 from haop.adoption.service_keys import READ_VARIABLES
-from haop.docker import listing, registry
+from haop.docker import listing, registry, temporary
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
 from haop.docker.volumes import exists, servers, users
@@ -252,8 +252,7 @@ class OldContainerClient:
 
     def remove_container(self, name: str) -> None:
         """Remove a temporary container, unless it is missing."""
-        with suppress(APIError):
-            self._client.remove_container(name, force=True, v=True)
+        temporary.remove(self._client, name)
 
     def create_volume(self, name: str) -> None:
         """Create a volume, unless it exists."""
@@ -335,21 +334,18 @@ class OldContainerClient:
     def _in_volume(self, script: str, image: str, taken: AdoptedVolume, more: Mapping[str, str]) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
         variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
-        with translate_errors(f"move the data in {taken.volume}"):
-            helper = self._client.create_container(
-                image,
-                ["-c", script],
-                entrypoint=["sh"],
-                user="root",
-                environment=variables,
-                host_config=self._client.create_host_config(binds=[f"{taken.volume}:/volume"], network_mode="none"),
-            )["Id"]
-            try:
-                self._client.start(helper)
-                code = self._client.wait(helper, timeout=_STOP_SECONDS)["StatusCode"]
-                return code, " / ".join(self._client.logs(helper).decode(errors="replace").strip().splitlines()[-3:])
-            finally:
-                self._client.remove_container(helper, force=True, v=False)  # the volume may be an anonymous one
+        helper = temporary.container(
+            self._client,
+            image,
+            ["sh", "-c", script],
+            {"binds": [f"{taken.volume}:/volume"]},
+            keep_volumes=True,  # the user's volume may be an anonymous one
+            user="root",
+            environment=variables,
+        )
+        with translate_errors(f"move the data in {taken.volume}"), helper as created:
+            code, output = temporary.run(self._client, created, _STOP_SECONDS)
+        return code, " / ".join(output.splitlines()[-3:])
 
     def variables(self, found: Mapping[str, Any]) -> list[tuple[str, str]]:
         """The variables of a container, and of the running ones of its Compose project."""

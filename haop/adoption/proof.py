@@ -13,7 +13,7 @@ from pathlib import PurePosixPath
 from haop.adoption import application, override
 from haop.adoption.record import Record
 from haop.cluster import Cluster
-from haop.docker import helpers
+from haop.docker import helpers, temporary
 from haop.docker.containers import Containers
 from haop.docker.files import packed
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint
@@ -83,8 +83,7 @@ def rehearse(cluster: Cluster, state: Record) -> None:
         runtime.start(services[node])
         if state.override:
             host = f"{spec.name}-adopt-rehearsal"
-            cleanup.callback(helpers.remove, containers, host)
-            helpers.remove(containers, host)  # of a haop that was killed
+            cleanup.enter_context(temporary.named(containers.client, host))
             application.run_beside(state.override, host, cluster.project.state)
         else:
             host = PRIMARY_NAME

@@ -3,7 +3,7 @@
 import threading
 import weakref
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from datetime import datetime
 from http import HTTPStatus
 from pathlib import PurePosixPath
@@ -13,7 +13,7 @@ from typing import Any, Literal
 import docker
 from docker.errors import APIError, DockerException, NotFound
 
-from haop.docker import kernel, listing
+from haop.docker import kernel, listing, temporary
 from haop.docker.engine import connect, run_inside, stop_container, translate_errors, with_retries
 from haop.docker.files import ContainerFiles, VolumeCache, packed
 from haop.docker.volumes import exists, servers, users
@@ -369,26 +369,21 @@ class Containers:
         Returns:
             Its exit code and output; None if the image is not on this machine.
         """
-        with translate_errors(f"run {argv[0]} of {image}"):
+        helper = temporary.container(self.client, image, argv, {}, user="postgres", network_disabled=True)
+        with translate_errors(f"run {argv[0]} of {image}"), ExitStack() as cleanup:
             try:
-                container = self.client.create_container(
-                    image, argv[1:], entrypoint=argv[:1], user="postgres", network_disabled=True
-                )
+                container = cleanup.enter_context(helper)
             except NotFound:
                 return None
             try:
                 if file:
-                    self.client.put_archive(container["Id"], str(file[0].parent), packed(dict([file])))
-                self.client.start(container["Id"])
-                code = self.client.wait(container["Id"])["StatusCode"]
-                return code, self.client.logs(container["Id"]).decode(errors="replace").strip()
+                    self.client.put_archive(container, str(file[0].parent), packed(dict([file])))
+                return temporary.run(self.client, container)
             except APIError as error:
                 if "unable to find user postgres" not in str(error):
                     raise
                 message = f"the image {image} has no PostgreSQL: it lacks the user postgres"
                 raise Refused(message, hint="name an image that works like the official image postgres") from error
-            finally:
-                self.client.remove_container(container["Id"], force=True, v=True)
 
     def log(self, service: str, since: datetime | None, *, follow: bool, last: int | None = None) -> Iterator[str]:
         """The lines of a container's log; with `last`, only that many from the end."""

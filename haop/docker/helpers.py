@@ -1,4 +1,4 @@
-"""Temporary containers: self-removing helpers, programs without a network, device probes."""
+"""What haop does in temporary containers: self-removing helpers, isolated programs, access to devices and volumes."""
 
 import io
 import tarfile
@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from docker.errors import APIError, NotFound
 from docker.types import LogConfig
 
+from haop.docker import temporary
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import ExecResult, chunks, run_inside, translate_errors
 from haop.errors import DeadlineExceeded, HaopError, Refused
@@ -54,22 +55,14 @@ def run(
         IDENTITY: containers.identity or "",
     }
     with translate_errors(f"run {name}"):
-        host = client.create_host_config(
-            network_mode="host",
-            cap_drop=["ALL"],
-            cap_add=[*capabilities],
-            binds=[f"{socket}:{SOCKET}", *(f"{source}:{target}:ro" for source, target in folders.items())],
-            restart_policy={"Name": "unless-stopped"},
-        )
-        container_id = client.create_container(
-            image,
-            name=f"{project}-{name}-1",
-            entrypoint=[argv[0]],
-            command=[*argv[1:]],
-            user="0",
-            labels=labels,
-            host_config=host,
-        )["Id"]
+        host = {
+            "network_mode": "host",
+            "cap_drop": ["ALL"],
+            "cap_add": [*capabilities],
+            "binds": [f"{socket}:{SOCKET}", *(f"{source}:{target}:ro" for source, target in folders.items())],
+            "restart_policy": {"Name": "unless-stopped"},
+        }
+        container_id = temporary.create(client, image, argv, host, name=f"{project}-{name}-1", user="0", labels=labels)
         client.start(container_id)
 
         def has_output() -> bool:
@@ -144,29 +137,29 @@ def run_isolated(
         _remove_leftover(containers, name, purpose)
         if volumes_from:
             containers.inspect(volumes_from)  # renews the cached ID of a container that was just recreated
-        settings = client.create_host_config(
-            binds=[f"{source}:{target}:ro" for source, target in folders.items()]
-            + [f"{source}:{target}" for source, target in (writable or {}).items()],
-            network_mode=network,
-            volumes_from=[containers.id(volumes_from)] if volumes_from else None,
-            cap_drop=["ALL"],
-            cap_add=[*capabilities],
-            security_opt=["no-new-privileges:true"],
-            shm_size=_SHM_BYTES,
-            log_config=LogConfig(type="none"),
-        )
-        container_id = client.create_container(
+        binds = [f"{source}:{target}:ro" for source, target in folders.items()]
+        binds += [f"{source}:{target}" for source, target in (writable or {}).items()]
+        host = {
+            "binds": binds,
+            "network_mode": network,
+            "volumes_from": [containers.id(volumes_from)] if volumes_from else None,
+            "cap_drop": ["ALL"],
+            "cap_add": [*capabilities],
+            "security_opt": ["no-new-privileges:true"],
+            "shm_size": _SHM_BYTES,
+            "log_config": LogConfig(type="none"),
+        }
+        with temporary.container(
+            client,
             image,
-            [*argv[1:]],
+            argv,
+            host,
             name=name,
-            entrypoint=[argv[0]],
             user=user,
             environment=dict(environment),
-            host_config=settings,
             labels={IDENTITY: containers.identity or ""},
             stdin_open=True,  # stdin is closed when haop exits
-        )["Id"]
-        try:
+        ) as container_id:
             for stream, chunk in _start_attached(containers, container_id):
                 if stream == 1:
                     yield chunk
@@ -175,8 +168,6 @@ def run_isolated(
                         lines.append(line)
                         report(line)
             code = client.wait(container_id)["StatusCode"]
-        finally:
-            client.remove_container(container_id, force=True, v=True)
     if code:
         last_lines = " / ".join(lines)
         raise HaopError(f"{argv[0]} in a container failed with exit code {code}: {last_lines}", output=last_lines)
@@ -212,18 +203,13 @@ def _start_attached(containers: Containers, container_id: str) -> Iterator[tuple
 def idle(containers: Containers, image: str, purpose: str, network: str) -> Iterator[tuple[str, str]]:
     """A container for `run_in`; yields its ID and its address. If haop is killed, it ends by itself."""
     client, name = containers.client, f"{containers.project}-{purpose}"
-    remove(containers, name)
-    try:
+    host = {"network_mode": network, "cap_drop": ["ALL"], "auto_remove": True}
+    with temporary.named(client, name):
         with translate_errors(f"start a container on the network {network}"):
-            settings = client.create_host_config(network_mode=network, cap_drop=["ALL"], auto_remove=True)
-            container = client.create_container(
-                image, [str(_IDLE_SECONDS)], name=name, entrypoint=["sleep"], user="postgres", host_config=settings
-            )["Id"]
+            container = temporary.create(client, image, ["sleep", str(_IDLE_SECONDS)], host, name=name, user="postgres")
             client.start(container)
             (attached,) = client.inspect_container(container)["NetworkSettings"]["Networks"].values()
         yield container, attached["IPAddress"]
-    finally:
-        remove(containers, name)
 
 
 def run_in(containers: Containers, container: str, argv: Sequence[str], variables: Mapping[str, str]) -> ExecResult:
@@ -232,10 +218,11 @@ def run_in(containers: Containers, container: str, argv: Sequence[str], variable
         return run_inside(containers.client, container, argv, variables=variables)
 
 
-def remove(containers: Containers, container: str) -> None:
-    """Remove a temporary container, unless it is missing."""
-    with translate_errors(f"remove {container}"), suppress(APIError):
-        containers.client.remove_container(container, force=True, v=True)
+def is_running(containers: Containers, container: str) -> bool:
+    """Whether any container exists and runs."""
+    with translate_errors(f"inspect {container}"), suppress(NotFound):
+        return bool(containers.client.inspect_container(container)["State"]["Running"])
+    return False
 
 
 def labelled(containers: Containers, label: str) -> dict[str, dict[str, str]]:
@@ -246,7 +233,7 @@ def labelled(containers: Containers, label: str) -> dict[str, dict[str, str]]:
 
 def remove_labelled(containers: Containers, label: str) -> None:
     for container in labelled(containers, label):
-        remove(containers, container)
+        temporary.remove(containers.client, container)
 
 
 def last_lines(containers: Containers, container: str) -> list[str]:
@@ -261,19 +248,16 @@ def last_lines(containers: Containers, container: str) -> list[str]:
 def is_writable(containers: Containers, image: str, device: str, target: str) -> bool:
     """Whether the host has the device, and the image's user postgres may write it. It is not opened."""
     client = containers.client
-    with translate_errors(f"examine {device}"):
-        settings = client.create_host_config(devices=[f"{device}:{target}"], cap_drop=["ALL"], network_mode="none")
-        container = client.create_container(
-            image, ["-w", target], entrypoint=["test"], user="postgres", host_config=settings
-        )
+    host = {"devices": [f"{device}:{target}"], "cap_drop": ["ALL"]}
+    with (
+        translate_errors(f"examine {device}"),
+        temporary.container(client, image, ["test", "-w", target], host, user="postgres") as container,
+    ):
         try:
-            client.start(container["Id"])
+            client.start(container)
         except APIError:  # Docker checks the device only at the start
             return False
-        else:
-            return not client.wait(container["Id"])["StatusCode"]
-        finally:
-            client.remove_container(container["Id"], force=True, v=True)
+        return not client.wait(container)["StatusCode"]
 
 
 def read_volume(containers: Containers, volume: str, path: str) -> bytes | None:
@@ -285,31 +269,26 @@ def read_volume(containers: Containers, volume: str, path: str) -> bytes | None:
     with translate_errors(f"read the volume {volume}"):
         if not (images := client.images(quiet=True)):
             raise Refused(f"Docker needs an image to read the volume {volume}", hint="pull any: docker pull postgres")
-        settings = client.create_host_config(binds=[f"{volume}:/volume:ro"], network_mode="none")
-        container = client.create_container(images[0], entrypoint=["none"], host_config=settings)["Id"]
-        try:
-            stream, _ = client.get_archive(container, f"/volume/{path}")
+        host = {"binds": [f"{volume}:/volume:ro"]}
+        with temporary.container(client, images[0], temporary.NO_PROGRAM, host) as container:
+            try:
+                stream, _ = client.get_archive(container, f"/volume/{path}")
+            except NotFound:
+                return None
             with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as archive:
                 file = archive.extractfile(archive.getmembers()[0])
                 return file.read() if file else None
-        except NotFound:
-            return None
-        finally:
-            client.remove_container(container, force=True, v=True)
 
 
 def write_volume(containers: Containers, image: str, volume: str, archives: Sequence[bytes]) -> None:
     """Unpack tar archives in a volume, which is created if it is missing. The container for that is never started."""
     client = containers.client
     with translate_errors(f"write the volume {volume}"):
-        settings = client.create_host_config(binds=[f"{volume}:/volume"], network_mode="none")
+        host = {"binds": [f"{volume}:/volume"]}
         any_image = image if containers.has_image(image) else client.images(quiet=True)[0]
-        container = client.create_container(any_image, entrypoint=["none"], host_config=settings)["Id"]
-        try:
+        with temporary.container(client, any_image, temporary.NO_PROGRAM, host) as container:
             for archive in archives:
                 client.put_archive(container, "/volume", archive)
-        finally:
-            client.remove_container(container, force=True, v=True)
 
 
 def remove_volume(containers: Containers, volume: str) -> None:

@@ -1,0 +1,59 @@
+"""The stages of a move, and what its rehearsal advises."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from haop.docker import helpers
+from haop.endpoint import rehearsal
+from haop.errors import HaopError
+from haop.model.service import Endpoint
+from haop.move.stage import Stage, stage_of
+from haop.project import intent, moved
+from tests import support
+
+
+def test_the_latest_record_decides_the_stage(folder):
+    old, new = (support.make_project(folder / name).project for name in ("old", "new"))
+    assert stage_of(old, new) is Stage.NOT_BEGUN
+    moved.set_arrival(new, moved.Arrival(str(old.root), "127.0.0.1", 5432))
+    assert stage_of(old, new) is Stage.COPYING
+    intent.begin(old, "move", "db1")
+    assert stage_of(old, new) is Stage.STOPPING
+    moved.set_departure(old, moved.Departure(str(new.root), "db1", "0/3000028"))
+    assert stage_of(old, new) is Stage.DEPARTED
+    intent.clear(old)
+    moved.set_arrival(new, None)
+    assert (stage_of(old, new), stage_of(new, old)) == (Stage.DEPARTED, Stage.NOT_BEGUN)
+
+
+@pytest.mark.parametrize(("runs", "readiness", "standbys", "advice"), [
+    (True, 0, ["db1"], "the login fails"),
+    (True, 1, ["db1"], "haop -C /new status"),
+    (True, 2, [], "haop -C /new status"),
+    (True, 2, ["db1"], "open the ports"),
+    (False, 2, ["db1"], "remove the cause that its log names"),
+])  # fmt: skip
+def test_the_rehearsal_blames_ports_only_if_a_running_server_is_not_reached(
+    monkeypatch, runs, readiness, standbys, advice
+):
+    codes = {"psql": 2, "pg_isready": readiness}
+    cluster = SimpleNamespace(
+        project=SimpleNamespace(root=Path("/new"), spec=SimpleNamespace(postgres=17)),
+        accounts=SimpleNamespace(application=SimpleNamespace(user="shop", database="shop", password="")),
+        engine=SimpleNamespace(observe=lambda: SimpleNamespace(standbys=standbys)),
+    )
+    docker = SimpleNamespace(
+        inspect_container=lambda _: {"State": {"Running": runs}}, logs=lambda *_, **__: b"its last line"
+    )
+
+    def run_in(_containers, _container, argv, _variables):
+        return SimpleNamespace(code=codes[Path(argv[0]).name], err="psql: error: no")
+
+    monkeypatch.setattr(helpers, "run_in", run_in)
+    monkeypatch.setattr(rehearsal, "_ROUTE_SECONDS", 0)
+    with pytest.raises(HaopError, match="its log has: its last line") as raised:
+        rehearsal._await_login(cluster, SimpleNamespace(client=docker), "trial", Endpoint("db", 5432), "disable")
+    assert advice in raised.value.hint
+    assert ("ports" in raised.value.hint) == ("ports" in advice)
