@@ -101,7 +101,7 @@ def test_route_that_was_not_tried_is_named(capsys, monkeypatch):
 def test_deleted_follower_says_that_its_source_keeps_wal(stage, warnings, capsys, monkeypatch):
     monkeypatch.setattr(follow_ending.relation, "read", lambda _: Mock(stage=stage, term=1, peer="one"))
     monkeypatch.setattr(follow_ending.channel, "ask", Mock(side_effect=ConnectionFailed("refused")))
-    for name in ("load", "_forget", "link_of"):
+    for name in ("_forget", "link_of"):
         monkeypatch.setattr(follow_ending, name, Mock())
     follow_ending.after_deletion(Mock())
     assert capsys.readouterr().err.count("warning: one was not reached, and may keep WAL") == warnings
