@@ -28,7 +28,7 @@ from haop.cluster import Cluster
 from haop.engines.base import SETTLED_SECONDS
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from tests import support
 from tests.hosts.lab import hosts
 from tests.hosts.support import image
@@ -66,7 +66,7 @@ def changed(cluster: Cluster, *, watch: bool, durability: str = "sync") -> Clust
     wanted = f"watch = {str(watch).lower()}"
     text = re.sub(r"^(# )?watch = \w+", wanted, config.read_text(), flags=re.MULTILINE)
     config.write_text(re.sub(r'^durability = "\w+"', f'durability = "{durability}"', text, flags=re.MULTILINE))
-    cluster = Cluster.of(load(cluster.project.root))
+    cluster = Cluster.of(load_folder(cluster.project.root))
     up(cluster, support.Quiet(), lambda _plan: True)
     return cluster
 

@@ -26,7 +26,7 @@ from haop.errors import CommandFailed
 from haop.model.config.hosts import PACES
 from haop.operations.up import up
 from haop.postgres.binaries import installation
-from haop.project import load
+from haop.project import load_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -128,7 +128,7 @@ def project() -> Iterator[Path]:
 def configured(root: Path, *, on: bool) -> Cluster:
     """Turn the option on or off, and run `up`."""
     set_fast_failover(root, on=on)
-    cluster = Cluster.of(load(root))
+    cluster = Cluster.of(load_folder(root))
     up(cluster, support.Quiet(), lambda _plan: True)
     return cluster
 

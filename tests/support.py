@@ -8,7 +8,7 @@ import shutil
 import tempfile
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
@@ -208,6 +208,43 @@ def add_special_characters(root: Path) -> None:
     """Append characters that need escaping to each password in `.env`."""
     env = root / ".env"
     env.write_text(re.sub(r"(?m)^\w+_PASSWORD=.*$", lambda line: line[0] + SPECIAL_CHARACTERS, env.read_text()))
+
+
+@contextmanager
+def replaced_text(path: Path, text: str) -> Iterator[None]:
+    """Give a file another text during the block."""
+    before = path.read_text()
+    assert text != before
+    path.write_text(text)
+    try:
+        yield
+    finally:
+        path.write_text(before)
+
+
+@contextmanager
+def locked_out(cluster: Cluster) -> Iterator[None]:
+    """During the block every node rejects haop's password, as after an ALTER ROLE by hand."""
+    admin = cluster.accounts.admin
+    with ExitStack() as opened:
+        links = {
+            each.name: opened.enter_context(connect(cluster, each.name, admin)) for each in cluster.project.spec.nodes
+        }
+        primary = links[primary_of(cluster)]
+
+        def nodes_agree() -> bool:
+            query = "SELECT rolpassword FROM pg_authid WHERE rolname = current_user"
+            return len({link.execute(query).fetchone() for link in links.values()}) == 1
+
+        def set_password(password: str) -> None:
+            primary.execute(f"ALTER ROLE CURRENT_USER PASSWORD {Literal(password).as_string()}".encode())
+            wait_until(nodes_agree, deadline=30, waiting_for="the standbys to replay the password")
+
+        try:
+            set_password("another")
+            yield
+        finally:
+            set_password(cluster.secrets.admin_password)
 
 
 class StopNodeAtStep(NoProgress):

@@ -16,7 +16,7 @@ from haop.cluster import Cluster
 from haop.model.settings import ARCHIVE
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
@@ -47,13 +47,13 @@ def with_repository(cluster: Cluster, repository: Path, more: str = "times = []"
     repository.mkdir(exist_ok=True)
     config = cluster.project.root / "haop.toml"
     config.write_text(f'{config.read_text()}\n[backup]\nrepository = "{repository}"\n{more}\n')
-    return Cluster.of(load(cluster.project.root))
+    return Cluster.of(load_folder(cluster.project.root))
 
 
 @contextmanager
 def cleaned_up(root: Path) -> Iterator[Cluster]:
     """Load the cluster of a project that the test created, and remove the cluster afterwards."""
-    cluster = Cluster.of(load(root))
+    cluster = Cluster.of(load_folder(root))
     try:
         yield cluster
     except BaseException:

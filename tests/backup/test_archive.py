@@ -15,7 +15,7 @@ from haop.model.service import State
 from haop.model.settings import ARCHIVE
 from haop.operations import status
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
@@ -179,7 +179,7 @@ def test_unsuitable_repository_folder_is_refused_without_chown(runtime: str) -> 
             (made.project.root / "haop.toml").write_text(f'{text}\n[backup]\nrepository = "{where}"\n')
             before = {path: path.stat().st_uid for path in folder.rglob("*")}
             with pytest.raises(Refused, match=message):
-                up(Cluster.of(load(made.project.root)), Quiet())
+                up(Cluster.of(load_folder(made.project.root)), Quiet())
             assert {path: path.stat().st_uid for path in folder.rglob("*")} == before
             (made.project.root / "haop.toml").write_text(text)
 
@@ -236,7 +236,7 @@ def test_archive_gets_new_passwords_without_a_restart(runtime: str) -> None:
     with archived(runtime) as old:
         env = old.project.root / ".env"
         env.write_text(re.sub(r"(?m)^((?:REPLICATION|MONITOR)_PASSWORD)=.*", r"\1=a-new-password", env.read_text()))
-        up(cluster := Cluster.of(load(old.project.root)), Quiet())
+        up(cluster := Cluster.of(load_folder(old.project.root)), Quiet())
         end_stream = (
             f"SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE slot_name = '{ARCHIVE}'"
         )

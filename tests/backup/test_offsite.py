@@ -21,7 +21,7 @@ from haop.backup.repository import Health
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.operations import status
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
@@ -72,7 +72,7 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
         )
         env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
         store.fault, store.clock_ahead, store.denies_delete = None, timedelta(), False
-        again = Cluster.of(load(cluster.project.root))
+        again = Cluster.of(load_folder(cluster.project.root))
         try:
             yield again
         finally:
@@ -269,10 +269,10 @@ def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: St
     right = env.read_text()
     env.write_text(right.replace(KEY, "another"))
     assert "SignatureDoesNotMatch" in (
-        sync_offsite(Cluster.of(load(shop.project.root)), fails=True).offsite_error or ""
+        sync_offsite(Cluster.of(load_folder(shop.project.root)), fails=True).offsite_error or ""
     )
     env.write_text(right)
-    found = sync_offsite(Cluster.of(load(shop.project.root)))
+    found = sync_offsite(Cluster.of(load_folder(shop.project.root)))
     assert (found.offsite_error, found.offsite_synced_at is not None) == (None, True)
 
     shop.runtime.stop("offsite")
@@ -285,7 +285,7 @@ def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: St
 def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Haop) -> None:
     config, home = shop.project.root / "haop.toml", repository(shop)
     config.write_text(config.read_text().replace("times = []", 'times = []\nkeep = "1s"\nminimum = 1'))
-    cluster = Cluster.of(load(shop.project.root))
+    cluster = Cluster.of(load_folder(shop.project.root))
     start_offsite(haop, cluster)
     sync_offsite(cluster)
     (first,) = {path.stem for path in (home / "backups").glob("*.info")}

@@ -20,7 +20,7 @@ from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from tests import support
 from tests.backup.support import (
     await_archived,
@@ -153,7 +153,7 @@ class History:
         if done.code == 2:
             self.assert_refusal_has_cause(wanted, done.err)
             return
-        copy = Cluster.of(load(place))
+        copy = Cluster.of(load_folder(place))
         try:
             assert (done.code, self.state(copy)) == (0, wanted.state), done
             support.sql(copy, support.primary_of(copy), "INSERT INTO ledger VALUES (-1)", database="shop")
@@ -166,7 +166,7 @@ class History:
         lines = f"max_connections = {connections}\nmax_prepared_transactions = {prepared}\n"
         text = re.sub(r"(?m)^max_(connections|prepared_transactions) = .*\n", "", config.read_text())
         config.write_text(re.sub(r"(?m)^\[postgres\.parameters\].*\n", lambda line: line[0] + lines, text))
-        self.cluster = Cluster.of(load(config.parent))
+        self.cluster = Cluster.of(load_folder(config.parent))
         up(self.cluster, Quiet(), lambda _: True)
 
     def full_disk(self):

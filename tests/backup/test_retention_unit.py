@@ -12,7 +12,7 @@ from haop.backup.config import Archive
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.model.config.table import Table
-from haop.project import load
+from haop.project import load_folder
 from tests import support
 from tests.backup.support import archived, repository, take_backup, with_repository
 
@@ -20,7 +20,7 @@ from tests.backup.support import archived, repository, take_backup, with_reposit
 def set_keep(cluster, keep):
     config = cluster.project.root / "haop.toml"
     config.write_text(re.sub(r'(?m)^keep = ".*"', f'keep = "{keep}"', config.read_text()))
-    return Cluster.of(load(cluster.project.root))
+    return Cluster.of(load_folder(cluster.project.root))
 
 
 def warnings(done):
@@ -95,13 +95,11 @@ def test_nothing_is_pruned_while_keep_is_ambiguous(runtime, haop):
         stored = contents()
 
         ambiguous = set_keep(clear, "0m")
-        done = haop("-C", root, "backup", "prune", "--yes")  # the service still has the earlier value
-        assert stored - contents() == set()
-        assert (done.code, done.out) == (0, "")
-        assert "0 minutes or 0 months" in done.err
-
         for options in ((), ("--yes",)):  # before and after the restart of the service
             assert len(warnings(haop("-C", root, "up", "--json", *options))) == 1
+            done = haop("-C", root, "backup", "prune", "--yes")
+            assert (done.code, done.out) == (0, "")
+            assert "0 minutes or 0 months" in done.err
             assert BackupService.of(ambiguous).run("prune") == ""  # as the schedule and a full disk call it
             assert stored - contents() == set()
 

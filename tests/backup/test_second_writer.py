@@ -8,6 +8,8 @@ import pytest
 from haop.backup.choice import Target
 from haop.cluster import Cluster
 from haop.operations import status
+from haop.operations.up import up
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
@@ -87,6 +89,7 @@ def test_copy_has_data_at_target_but_no_secrets_or_subscriptions(shop, haop):
     await_archived(shop)
     env = shop.project.root / ".env"
     env.write_text(f"{env.read_text()}NOTIFY_URLS=json://127.0.0.1:1\n")
+    up(Cluster.of(load_folder(shop.project.root)), support.Quiet())
     place = shop.project.root.with_name(f"staging-{os.getpid()}")
     assert run(haop, shop, "copy", str(shop.project.root)).code == 2
     done = run(haop, shop, "copy", str(place), "--to-time", wanted.isoformat(), f"--first-port={support.free_ports(2)}")

@@ -10,7 +10,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.errors import BadConfiguration
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, rows, take_backup, write
@@ -67,11 +67,11 @@ def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop):
 
         def pinned(key):
             config.write_text(f'{table}host_key = ["{key}"]\n')
-            return Cluster.of(load(made.project.root))
+            return Cluster.of(load_folder(made.project.root))
 
         config.write_text(table)
         with pytest.raises(BadConfiguration, match=r"offsite\.host_key: missing.*ssh-keyscan -p"):
-            load(made.project.root)
+            load_folder(made.project.root)
         cluster = pinned(new_key(folder / "other"))
         try:
             haop("-C", str(cluster.project.root), "up", "--yes")

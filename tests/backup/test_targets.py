@@ -13,7 +13,7 @@ from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
 from haop.model.lsn import Lsn
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
@@ -140,6 +140,6 @@ def test_recovery_ignores_current_settings(shared):
     lsn, expected = Lsn.parse(current_lsn(shared)), rows(shared)
     config = shared.project.root / "haop.toml"
     config.write_text(config.read_text().replace('max_prepared_transactions = "5"', 'max_prepared_transactions = "0"'))
-    changed = Cluster.of(load(config.parent))
+    changed = Cluster.of(load_folder(config.parent))
     up(changed, Quiet(), lambda _: True)
     assert restored_rows(changed, Target(lsn=lsn)) == expected

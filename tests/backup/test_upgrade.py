@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from haop.backup.choice import Target
 from haop.cluster import Cluster
 from haop.operations import status
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID
@@ -43,17 +43,17 @@ def shop(runtime, haop):
         def run(*arguments):
             done = haop("-C", str(root), *arguments)
             assert done.code == 0, done.out + done.err
-            return Cluster.of(load(root))
+            return Cluster.of(load_folder(root))
 
         write(first, 1, 10)
         take_backup(first)
         try:
             yield first, run
         except BaseException:
-            support.print_logs(Cluster.of(load(root)))
+            support.print_logs(Cluster.of(load_folder(root)))
             raise
         finally:
-            support.destroy(Cluster.of(load(root)))
+            support.destroy(Cluster.of(load_folder(root)))
 
 
 def listed(haop, cluster, *options):

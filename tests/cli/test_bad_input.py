@@ -506,17 +506,18 @@ def on_live(haop: Haop, live: Cluster) -> Iterator[Callable[..., support.Command
 
 
 def test_wrong_password_is_reported_and_blocks_failover(on_live: Haop, live: Cluster) -> None:
+    with support.locked_out(live):
+        found = on_live("status")
+        assert found.code == 3, "the primary is still running"
+        assert found.out.count("the server rejects the password in .env") >= 2
+        before = snapshot(live.project.root)
+        refused = on_live("failover", "--yes")
+        assert refused.code == 2
+        assert "is running as primary, but refuses haop's connections" in refused.err
+        assert snapshot(live.project.root) == before
     edit(live.project.root / ".env", "^POSTGRES_PASSWORD=.*", "POSTGRES_PASSWORD=wrong")
     found = on_live("status")
-    assert found.code == 3, "the primary is still running"
-    assert found.out.count("the server rejects the password in .env") >= 2
-    before = snapshot(live.project.root)
-    refused = on_live("failover", "--yes")
-    assert refused.code == 2
-    assert "is running as primary, but refuses haop's connections" in refused.err
-    assert snapshot(live.project.root) == before
-    edit(live.project.root / ".env", "^POSTGRES_PASSWORD=.*", f"POSTGRES_PASSWORD={live.secrets.postgres_password}")
-    assert on_live("status").code == 0
+    assert (found.code, "not applied: POSTGRES_PASSWORD" in " ".join(found.out.split())) == (0, True), found
 
 
 def test_invalid_parameter_leaves_running_cluster_unchanged(on_live: Haop, haop: Haop, live: Cluster) -> None:

@@ -26,7 +26,7 @@ from tests.conftest import Haop
 ODD = "@/%+ &=?#"  # characters that a URL must escape
 # The files below .haop and the cluster's home that may contain secrets: a pattern and its mode. Files that other users
 # could read are in folders of mode 0700.
-APPLIED = {"secrets/project.json": 0o600, "applied/project/*/.env": 0o600}
+APPLIED = {"secrets/project.json": 0o600, "secrets/project.env": 0o600, "applied/project/*/.env": 0o600}
 SECRET_FILES = {
     "local": {
         "local/*/secrets/passfile": 0o600,

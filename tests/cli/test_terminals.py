@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from haop.cluster import Cluster
+from haop.project import load_folder
 from tests import support
 from tests import terminal as screen
 from tests.findings import assert_succeeded
@@ -31,8 +32,8 @@ def shop() -> Iterator[Cluster]:
         for name in ("haop.toml", ".env"):
             path = cluster.project.root / name
             path.write_bytes(b"\xef\xbb\xbf" + path.read_bytes())
-        with support.running(cluster):
-            yield cluster
+        with support.running(Cluster.of(load_folder(cluster.project.root))) as started:
+            yield started
 
 
 def run(shop: Cluster, terminal: str, *arguments: str) -> "subprocess.CompletedProcess[bytes]":

@@ -14,7 +14,7 @@ from haop.cluster import Cluster
 from haop.operations import render
 from haop.operations import up as operation
 from haop.operations.status import Assessment
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
@@ -110,7 +110,7 @@ def render_files(cluster: Cluster) -> None:
 
 def loaded(root: Path) -> Cluster:
     """Load the cluster from its current haop.toml."""
-    return Cluster.of(load(root))
+    return Cluster.of(load_folder(root))
 
 
 @contextmanager

@@ -1,14 +1,30 @@
 """`haop adopt db` in a stack's folder: the application's files and its Compose commands keep working."""
 
+import json
 import subprocess
 
 import psycopg
 
 from haop.adoption import application
+from haop.project import load, toml_text
 from haop.system.programs import run
 from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, try_docker
+
+
+def assert_up_keeps_the_adoption(haop, stack):
+    config, adopted = stack.project / "haop.toml", load(stack.project).spec.application
+    without = toml_text.with_node_key(config.read_text(), "db1", "volume", None)
+    for key in ("service", "stop_with_stack"):
+        without = toml_text.with_key(without, "endpoint", key, None)
+    with support.replaced_text(config, without):
+        done = haop("up", "--yes", "--json")
+        assert done.code == 0, done
+        hints = [each["hint"] for each in json.loads(done.out)["findings"] if each["code"] == "folder-overruled"]
+        assert hints == ["only this ends the adoption: haop adopt --undo"] * 2
+        assert (load(stack.project).spec.application, config.read_text()) == (adopted, without)
+        assert stack.sql("SELECT count(*) FROM orders") == "1000"
 
 
 def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
@@ -26,6 +42,7 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         assert docker("port", f"{stack.name}-db-1") == ""
         for command in (("status",), ("check",), ("psql", "-c", "SELECT FROM orders"), ("adopt", "db")):
             assert (done := haop(*command)).code == 0, done
+        assert_up_keeps_the_adoption(haop, stack)
         assert (done := haop("switchover", "--yes")).code == 0, done
         assert stack.sql("INSERT INTO orders VALUES (1001); SHOW cluster_name") == "db2"
 

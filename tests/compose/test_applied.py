@@ -8,6 +8,7 @@ import pytest
 
 from haop.guard import process
 from haop.operations.up import up
+from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -85,6 +86,19 @@ def test_commands_that_look_use_the_applied_copy_if(shop, haop, file, how):
         path.touch(mode=0o600)
         path.write_bytes(text)
     assert process.running_guard(shop.project) == guard
+
+
+def test_up_keeps_the_identity_if_env_has_another(shop, haop):
+    root, identity, started = shop.project.root, shop.secrets.cluster_id, stacks.start_times(shop)
+    env, other = root / ".env", identity[::-1]
+    with support.replaced_text(env, env.read_text().replace(identity, other)):
+        done = haop("-C", str(root), "up", "--yes", "--json")
+        assert done.code == 0, done
+        kept = [each["message"] for each in json.loads(done.out)["findings"] if each["code"] == "folder-overruled"]
+        assert kept == [".env lacks the CLUSTER_ID of this cluster, which keeps it"]
+        assert (load(root).secrets().cluster_id, other in env.read_text()) == (identity, True)
+    assert not shop.project.home.with_name(other).exists()
+    assert {**stacks.start_times(shop), "guard": ""} == {**started, "guard": ""}
 
 
 def test_a_copy_of_the_folder_with_another_name_or_a_typo_deletes_nothing(shop, haop, folder):

@@ -4,7 +4,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.model.service import State
-from haop.project import load
+from haop.project import load_folder, records
 from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_bad_input import edit
@@ -16,7 +16,7 @@ def declare(cluster, postgres, image):
     config = cluster.project.root / "haop.toml"
     edit(config, "^postgres = .*", f"postgres = {postgres}")
     edit(config, '^(# )?image = "postgres:.*', f'image = "{image}"')
-    return Cluster.of(load(cluster.project.root))
+    return Cluster.of(load_folder(cluster.project.root))
 
 
 @pytest.mark.parametrize("deployment", ["compose", "hosts"])
@@ -67,6 +67,8 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
                 "-ec",
                 f"mkdir -p 18; mv {places[actual]} {places[declared]}; echo note >{places[declared]}.note",
             )
+        shop.project.applied.unlink()  # that haop kept neither of these
+        (shop.project.records / records.DATA_VERSION).unlink()
         declare(shop, declared, f"postgres:{actual}")
         for command in (["up"], ["restart", "--yes"], ["rebuild", "db2", "--yes"], ["switchover", "--yes"]):
             done = haop("-C", "shop", *command)

@@ -19,7 +19,7 @@ from haop.endpoint.config import address
 from haop.model.service import State
 from haop.operations import rejoin, status, switchover
 from haop.operations.up import up
-from haop.project import guard_hold, load
+from haop.project import guard_hold, load_folder
 from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
@@ -414,13 +414,13 @@ def test_adding_the_endpoint_and_then_a_node_needs_no_restart(folder, runtime, m
     with support.running(support.make_project(folder / "shop", runtime=runtime, postgres=major)) as first:
         config = first.project.root / "haop.toml"
         config.write_text(f"{config.read_text()}\n{support.endpoint_table(runtime)}")
-        second = Cluster.of(load(first.project.root))
+        second = Cluster.of(load_folder(first.project.root))
         try:
             assert not [each for each in up(second, Quiet()).findings if each.severity in {"error", "warning"}]
             assert node_behind_endpoint(second) == "db1"
             node = f'[[nodes]]\nname = "db3"\nport = {support.free_ports(1)}\n\n[objectives]'
             config.write_text(re.sub(r"(?m)^\[objectives\]", node, config.read_text()))
-            second = Cluster.of(load(first.project.root))
+            second = Cluster.of(load_folder(first.project.root))
             with connect(second) as kept:
                 assert "restart-needed" not in {each.code for each in up(second, Quiet()).findings}
                 kept.execute("SELECT 1")

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from haop.model.settings import FOLLOWER
-from haop.project import config_file, toml_text
+from haop.project import load, toml_text
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, with_repository
@@ -73,12 +73,25 @@ def test_follower_that_hangs_delays_no_switchover_and_misses_no_commit(pair):
     assert_follows(pair, "after the hang")
 
 
+def test_up_keeps_the_relation_if_haop_toml_has_lost_its_table(pair):
+    for machine in (pair.first, pair.second):
+        config = machine.folder / "haop.toml"
+        without = toml_text.without_table(config.read_text(), "follow")
+        with support.replaced_text(config, without):
+            machine.haop("up", "--yes")
+            hints = [each["hint"] for each in machine.status()["findings"] if each["code"] == "folder-overruled"]
+            assert hints == ["only this ends it: haop follow --stop"]
+            assert (load(machine.folder).spec.has_link, config.read_text()) == (True, without)
+        assert (pair.first.takes_writes, pair.second.takes_writes) == (True, False)
+        assert_follows(pair, f"without the table on the {machine.folder.name}")
+
+
 def test_new_passwords_and_settings_need_one_command(pair):
     project = pair.first.cluster.project
     env = project.root / ".env"
     env.write_text(re.sub(r"(?m)^((?:POSTGRES|REPLICATION|DATABASE)_PASSWORD)=.*", r"\1=new-\1", env.read_text()))
-    text = toml_text.with_key(config_file.read(project), "postgres.parameters", "max_locks_per_transaction", "300")
-    config_file.write(project, text)
+    text = toml_text.with_key(project.config, "postgres.parameters", "max_locks_per_transaction", "300")
+    (project.root / "haop.toml").write_text(text)
     pair.first.haop("up", "--yes")
     assert "haop up" in pair.first.await_finding("follower-broken")["hint"]
     mend(pair.second, "follower-outdated")

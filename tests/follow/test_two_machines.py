@@ -10,6 +10,7 @@ from haop.follow import channel
 from haop.monitoring.alerts import alert_of
 from haop.monitoring.snapshot import Sampler
 from haop.system.waiting import wait_until
+from tests import support
 from tests.compose import stacks
 from tests.follow.pair import ONLY_OWN_COMMITS, pair_in
 
@@ -57,7 +58,8 @@ def test_follow_hand_over_lose_a_machine_and_get_it_back(folder):
         second.power_off()
         assert "--accept-loss" in first.transcript("promote", "--yes", code=2).stderr
         first.haop("promote", "--accept-loss", "--yes", code=2)
-        assert "and has the commits up to 20" in first.haop("promote", "--accept-loss", answer="y", code=3)
+        with support.replaced_text(first.folder / "haop.toml", "[cluster\n"):
+            assert "and has the commits up to 20" in first.haop("promote", "--accept-loss", answer="y", code=3)
         first.write("promoted")
 
         second.boot()

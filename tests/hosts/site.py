@@ -16,7 +16,7 @@ import psycopg
 
 from haop.cluster import Cluster
 from haop.engines.patroni.services import ETCD_IMAGE
-from haop.project import load
+from haop.project import load_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -56,7 +56,7 @@ class Site:
     @property
     def cluster(self) -> Cluster:
         """The cluster, freshly loaded from haop.toml."""
-        return Cluster.of(load(self.root))
+        return Cluster.of(load_folder(self.root))
 
     @property
     def primary(self) -> str:

@@ -21,7 +21,7 @@ from haop.model.config.sections import layout
 from haop.model.finding import Severity
 from haop.operations import status
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.runtimes.hosts import ssh
 from haop.system.programs import run
 from haop.system.waiting import wait_until
@@ -100,7 +100,7 @@ def edited(cluster, old, new):
     assert old in before
     config.write_text(before.replace(old, new))
     try:
-        yield Cluster.of(load(cluster.project.root))
+        yield Cluster.of(load_folder(cluster.project.root))
     finally:
         config.write_text(before)
 
@@ -125,7 +125,8 @@ def test_keys_without_effect_are_reported(shop, command):
     with edited(shop, "[objectives]", '[guard]\nenabled = false\n[local]\nuser = "ops"\n[objectives]') as cluster:
         finding = findings_by_code(cluster)["key-ignored"]
         assert (finding.severity, finding.message.rpartition(": ")[2]) == (Severity.INFO, "guard.enabled, local.user")
-        assert command("status").code == 0
+        assert command("up").code == command("status").code == 0
+    assert command("up").code == 0
 
 
 def test_ssh_alias_keeps_its_case_and_refused_forwarding_is_reported(shop, lab):

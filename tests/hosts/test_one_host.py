@@ -19,7 +19,7 @@ from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import status
 from haop.operations.up import up
-from haop.project import actor, guard_hold
+from haop.project import actor, guard_hold, load, toml_text
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -127,6 +127,14 @@ def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, sho
     assert {path.stat().st_mode & 0o777 for path in (second / ".env", second / ".haop" / "tls" / "ca.key")} == {0o600}
     assert haop("-C", str(second), "join").code == 2, "already joined"
     assert haop("-C", str(second), "status").code == 0
+
+    newer = toml_text.with_key((first / "haop.toml").read_text(), "postgres.parameters", "work_mem", "7MB")
+    with support.replaced_text(first / "haop.toml", newer):
+        assert (done := haop("-C", str(first), "up", "--yes")).code == 0, done.err
+    assert load(second).spec.parameters["work_mem"] == "7MB"
+    stale = haop("-C", str(second), "status", "--json")
+    messages = [each["message"] for each in json.loads(stale.out)["findings"] if each["code"] == "not-applied"]
+    assert (stale.code, messages) == (0, ["changed in the folder, and not applied: postgres.parameters.work_mem"])
 
     known = (second / ".env").read_text()
     lines = [

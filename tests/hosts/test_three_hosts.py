@@ -20,19 +20,21 @@ from psycopg.conninfo import make_conninfo
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
 from haop.engines.patroni import etcd_members, survey
+from haop.errors import Refused
 from haop.etcd import client
 from haop.model.config.hosts import PACES
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import failover, status
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import with_repository
 from tests.conftest import Haop
 from tests.drills.deployments import ON_THREE_HOSTS, REFUSED, obstacles
+from tests.findings import problems
 from tests.hosts.lab import Host
 from tests.hosts.site import Clients, Site
 from tests.hosts.site import machines as lab_of
@@ -172,7 +174,8 @@ def test_a_standbys_host_gets_another_address_while_clients_write(site):
     with Clients(site) as clients:
         site.machine(support.standby_of(site.cluster)).add_address(site.number())
         site.edit()
-        assert {"member-not-in-haop-toml", "etcd-members-differ"} <= site.findings().keys()
+        assert "changed in the folder, and not applied: hosts." in " ".join(site.ok("status").split())
+        assert {"member-not-in-haop-toml", "etcd-members-differ"} <= {each.code for each in problems(site.cluster)}
         site.ok("up", "--yes")
         assert (site.primary, clients.lost()) == (primary, set())
 
@@ -325,9 +328,12 @@ def test_fourth_host_is_added_and_primarys_host_is_removed(site):
     assert timeline(site) == before
     removed = site.hosts.pop(site.nodes.pop(primary))
     site.edit()
-    found = site.findings()
-    assert found.keys() == {"primary-not-in-haop-toml", "etcd-members-differ", "etcd-silent"}
-    assert "is the primary" in site.refused("failover", "--accept-loss", "--yes")
+    assert "changed in the folder, and not applied" in " ".join(site.ok("status").split())
+    found = {each.code for each in problems(site.cluster)}  # as `haop doctor`, which reads the folder
+    assert found == {"primary-not-in-haop-toml", "etcd-members-differ", "etcd-silent"}
+    with pytest.raises(Refused, match="is the primary"):
+        failover.plan(site.cluster, None, accept_loss=True)
+    assert f"{primary} is primary and accepts writes" in site.refused("failover", "--accept-loss", "--yes")
     assert "switch over" in site.refused("up")
     assert f"{primary} is not in haop.toml, but still exists" in site.ok("up", "--yes")
     assert (site.containers(removed), timeline(site)) == (set(), before + 1)
@@ -377,6 +383,8 @@ def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(haop: Haop, 
     for machine in lost:
         machine.lose_data()
         machine.start()
-    up(Cluster.of(load(cluster.project.root)), support.Quiet())  # reload: the old object caches the unreachable hosts
+    up(
+        Cluster.of(load_folder(cluster.project.root)), support.Quiet()
+    )  # reload: the old object caches the unreachable hosts
     support.await_health(cluster)
     assert len(cluster.engine.observe().standbys) == 2

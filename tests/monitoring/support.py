@@ -16,7 +16,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.monitoring.config import Monitoring
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.runtimes.local.processes import port_holder
 from haop.system.waiting import wait_until
 from tests import support
@@ -48,7 +48,7 @@ def with_notify_urls(cluster: Cluster, *urls: str) -> Cluster:
     kept = [line for line in env.read_text().splitlines() if not line.startswith(("NOTIFY_URLS", "HEARTBEAT_URL"))]
     beats = f"HEARTBEAT_URL={urls[0].replace('json', 'http', 1)}"
     env.write_text("\n".join([*kept, f'NOTIFY_URLS="{" ".join(urls)}"', beats, ""]))
-    return Cluster.of(load(cluster.project.root))
+    return Cluster.of(load_folder(cluster.project.root))
 
 
 def switch_fsync_on(cluster: Cluster) -> None:

@@ -19,7 +19,7 @@ from haop.monitoring.metrics import METRICS, ROWS
 from haop.monitoring.server import Pages
 from haop.monitoring.snapshot import Sampler
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, take_backup
@@ -42,7 +42,7 @@ def cluster_with_all_metrics(runtime: str, major: int) -> Iterator[Cluster]:
     with archived(runtime, postgres=require(major, runtime), durability="sync", guard=True, more=more) as cluster:
         config = cluster.project.root / "haop.toml"
         config.write_text(re.sub(r"# metrics = \d+", f"metrics = {support.free_ports(1)}", config.read_text()))
-        again = Cluster.of(load(cluster.project.root))
+        again = Cluster.of(load_folder(cluster.project.root))
         up(again, Quiet())
         await_watching(again)
         take_backup(again)

@@ -17,7 +17,7 @@ from haop.operations import rejoin, switchover
 from haop.operations.up import up
 from haop.pooler.config import Pooler
 from haop.pooler.feature import RunningPooler
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.pooler.support import answers, await_writes, clients, connect, pooled, pooler_dsn
@@ -162,7 +162,7 @@ def test_pool_grows_with_max_connections_without_client_errors(runtime: str) -> 
     with pooled(runtime, parameters={"max_connections": "30"}) as small, clients(pooler_dsn(small), 3) as writers:
         config = small.project.root / "haop.toml"
         config.write_text(re.sub(r"(?m)^(.?max_connections.*)30", r"\g<1>60", config.read_text()))
-        up(Cluster.of(load(small.project.root)), Quiet(), lambda _plan: True)
+        up(Cluster.of(load_folder(small.project.root)), Quiet(), lambda _plan: True)
         with ExitStack() as until:
             for _ in range(9):  # the pool had 6 sessions
                 until.enter_context(connect(pooler_dsn(small))).execute("BEGIN")

@@ -29,7 +29,7 @@ from haop.operations import up as operation
 from haop.operations.down import down
 from haop.operations.status import Assessment
 from haop.postgres.connection import Login
-from haop.project import load
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -50,7 +50,7 @@ class Shop:
     @property
     def cluster(self) -> Cluster:
         """The cluster, loaded from the current files."""
-        return Cluster.of(load(self.root))
+        return Cluster.of(load_folder(self.root))
 
     def edit(self, file: str, old: str, new: str) -> None:
         path = self.root / file
@@ -78,7 +78,7 @@ class Shop:
         return {support.sql(cluster, node, f"SHOW {name}")[0][0] for node in self.start_times()}
 
     def events(self) -> list[str]:
-        return [f"{event.action}: {event.detail}" for event in load(self.root).events()]
+        return [f"{event.action}: {event.detail}" for event in load_folder(self.root).events()]
 
     def haop(self, *arguments: str) -> support.CommandResult:
         done = CliRunner().invoke(app, ["-C", str(self.root), *arguments])

@@ -134,5 +134,6 @@ def test_up_refuses_what_the_servers_contradict_and_creates_nothing(shop: Cluste
         assert sql(shop, state) == before
     with edited(shop, '\n[[databases]]\nname = "theirs"\nowner = "boss"', "ROLE_BOSS_PASSWORD=its-own\n"):
         assert haop("-C", str(shop.project.root), "up").code == 0
+    assert haop("-C", str(shop.project.root), "up").code == 0
     assert sql(shop, state) == before
     sql(shop, "DROP DATABASE theirs")

@@ -8,7 +8,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.system.progress import NO_PROGRESS
 from tests import support
 from tests.backup.support import archived, rows, take_backup, write
@@ -61,7 +61,7 @@ def test_cluster_that_was_stopped_during_a_question_stays_down(shop, haop):
 
     add_setting(shop, "max_files_per_process = 900")
     with pytest.raises(Refused):
-        up(Cluster.of(load(shop.project.root)), NO_PROGRESS, consent)
+        up(Cluster.of(load_folder(shop.project.root)), NO_PROGRESS, consent)
     assert not shop.engine.observe().primary
 
 

@@ -88,15 +88,8 @@ def test_paused_node_is_reported_as_unreachable(shop: Cluster) -> None:
 
 
 def test_wrong_password_in_env_is_reported(shop: Cluster) -> None:
-    env = shop.project.root / ".env"
-    kept = env.read_text()
-    env.write_text(kept.replace(f"POSTGRES_PASSWORD={shop.secrets.postgres_password}", "POSTGRES_PASSWORD=wrong"))
-    try:
-        locked_out = Cluster.of(load(shop.project.root))
-        assert locked_out.secrets.postgres_password == "wrong"
-        found = await_finding(locked_out, "refuses-haop", "db1")
-    finally:
-        env.write_text(kept)
+    with support.locked_out(shop):
+        found = await_finding(Cluster.of(load(shop.project.root)), "refuses-haop", "db1")
     assert "rejects the password in .env" in found.message
     assert "haop logs --node db1" in hint(found)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from haop.cluster import Cluster
 from haop.model.health import Health
 from haop.operations import status
-from haop.project import load
+from haop.project import load_folder
 from tests import support
 from tests.failure_points import interrupt
 
@@ -40,7 +40,7 @@ def change_passwords(root: Path) -> Cluster:
             flags=re.MULTILINE,
         )
     )
-    return Cluster.of(load(root))
+    return Cluster.of(load_folder(root))
 
 
 def assert_converged(cluster: Cluster) -> None:

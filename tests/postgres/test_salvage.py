@@ -26,7 +26,7 @@ from haop.operations import failover, rejoin, status
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.postgres.wal import Wal
-from haop.project import load, losses
+from haop.project import load_folder, losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
@@ -216,7 +216,7 @@ def test_disabled_salvage_loses_rows_and_refuses_unconfirmed_standby(
     config = shop.project.root / "haop.toml"
     kept = config.read_text()
     config.write_text(kept.replace("# salvage = true ", "salvage = false "))
-    without = Cluster.of(load(shop.project.root))
+    without = Cluster.of(load_folder(shop.project.root))
     config.write_text(kept)
     assert not without.project.spec.guard.salvage
     with monkeypatch.context() as patched:

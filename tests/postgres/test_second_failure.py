@@ -8,10 +8,12 @@ import re
 
 import pytest
 
+from haop.cluster import Cluster
+from haop.errors import Refused
 from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.operations import failover
-from haop.project import intent
+from haop.project import intent, load_folder
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -132,3 +134,5 @@ def test_removing_the_confirming_standby_from_haop_toml_does_not_allow_the_failo
     config.write_text(re.sub(r'\[\[nodes]]\nname = "db2".*\nport = .*\n', "", config.read_text()))
     refused = run("failover", "--yes")
     assert (refused.code, "db2 may have confirmed" in refused.err, '"db2"' in config.read_text()) == (2, True, False)
+    with pytest.raises(Refused, match="db2 may have confirmed"):  # nor once that file is applied
+        failover.plan(Cluster.of(load_folder(config.parent)), None)

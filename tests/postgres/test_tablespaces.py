@@ -12,7 +12,7 @@ from haop.model.health import Health
 from haop.operations import failover, rejoin, status
 from haop.operations.down import down
 from haop.operations.up import up
-from haop.project import load
+from haop.project import load_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -107,7 +107,7 @@ def test_container_with_external_tablespace_is_not_removed_or_recreated(shop: Cl
     shop.runtime.stop(standby)
     try:
         with pytest.raises(Refused, match=f"the container of {standby} cannot be removed: its tablespace"):
-            up(Cluster.of(load(shop.project.root)), Quiet())
+            up(Cluster.of(load_folder(shop.project.root)), Quiet())
     finally:
         config.write_text(written)
     assert {node.name: containers.id(node.name) for node in shop.project.spec.nodes} == before

@@ -8,8 +8,10 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard import process, service
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.report import forms, leaks, problems, report
@@ -48,6 +50,7 @@ def test_a_report_has_no_planted_secret_and_all_that_helps(folder, haop, runtime
     known = [value for key, value in cluster.secrets.values.items() if "PASSWORD" in key]
     secrets = [*known, cluster.secrets.reader_password, "correct table/space @ last", ROW, CARD, TOKEN, "patients"]
     quoted = f'{" ".join(forms(secrets[-5]))} {password} https://me:{TOKEN}@example.org: "{ROW}" DETAIL: {CARD}'
+    cluster = Cluster.of(load_folder(root))
     with support.running(cluster):
         drill = haop("-C", "shop", "drill", "failover", "--fault", "stop", "--yes", "--reason", ROW, "--json")
         assert drill.code == 0, drill.out + drill.err
@@ -115,6 +118,7 @@ def assert_reports_of_a_broken_cluster(haop, cluster, primary, secrets):
         (root / name).write_text(whole + line)
         broken = report(haop, root=root)
         (root / name).write_text(whole)
-        assert name in problems(broken)["status.json"]
+        (finding,) = (each for each in json.loads(broken["status.json"])["findings"] if each["code"] == "not-applied")
+        assert name in finding["message"]
         assert "database system is ready to accept connections" in broken[f"logs/{primary}.log"]
         assert leaks(broken, secrets) == []

@@ -12,7 +12,7 @@ import psycopg
 
 from haop.cluster import Cluster
 from haop.model.config.endpoint import WAIT_SECONDS
-from haop.project import load
+from haop.project import load, load_folder
 from haop.system.waiting import meanwhile, wait_until
 from haop.upgrade import configuration
 from haop.upgrade.record import Programs
@@ -53,6 +53,11 @@ def programs(runtime, major):
     return Programs(major, image=require_image(major))
 
 
+def write_programs(project, wanted):
+    config = project.root / "haop.toml"
+    config.write_text(configuration.edited(config.read_text(), wanted))
+
+
 def to(runtime, major):
     """The options of `haop upgrade` for that version."""
     new = programs(runtime, major)
@@ -64,7 +69,7 @@ def old_cluster(runtime, major, *, tables="", **options):
     """A running cluster, which is removed with whatever version it has at the end."""
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime, postgres=15, **options)
-        configuration.write(made.project, programs(runtime, major))
+        write_programs(made.project, programs(runtime, major))
         with (made.project.root / "haop.toml").open("a") as config:
             config.write(tables)
         with support.running(current(made)) as cluster:
@@ -76,7 +81,7 @@ def old_cluster(runtime, major, *, tables="", **options):
 
 def current(cluster):
     """The cluster as its haop.toml is now."""
-    return Cluster.of(load(cluster.project.root))
+    return Cluster.of(load_folder(cluster.project.root))
 
 
 def sql(cluster, statement, database="shop"):
@@ -184,6 +189,17 @@ def haop(cluster, *arguments, code=0, interrupt=()):
     done = subprocess.run(argv, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
     assert done.returncode == code, done.stdout + done.stderr
     return done
+
+
+def assert_up_keeps_version(cluster, major):
+    """For a folder whose haop.toml is older than the upgrade."""
+    config = cluster.project.root / "haop.toml"
+    written = config.read_text()
+    findings = json.loads(haop(cluster, "up", "--json").stdout)["findings"]
+    (kept,) = (each for each in findings if each["code"] == "folder-overruled")
+    assert f"the cluster keeps the {major} of its data" in kept["message"]
+    assert "haop upgrade --back" in kept["hint"]
+    assert (load(config.parent).spec.postgres, config.read_text()) == (major, written)
 
 
 def upgrade(cluster, *arguments):

@@ -84,8 +84,8 @@ def test_upgrade_outlasts_the_backup_disk_and_the_return_has_the_passwords_and_r
     append(env, "ROLE_WIKI_PASSWORD=of-the-wiki")
     append(shop.project.root / "haop.toml", '[[databases]]\nname = "wiki"\nowner = "wiki"')
     haop(shop, "up", "--yes")
-    env.write_text(env.read_text().replace("=new-POSTGRES", "=not-applied-POSTGRES"))
-
-    assert upgrade(shop, "--back")["warnings"] == []
+    with support.replaced_text(env, env.read_text().replace("=new-POSTGRES", "=not-applied-POSTGRES")):
+        assert upgrade(shop, "--back")["warnings"] == []
+        assert findings(shop, 0)["not-applied"]["message"].endswith("not applied: POSTGRES_PASSWORD")
     assert sql(shop, "SELECT current_setting('server_version_num')::int / 10000", "wiki") == [(16,)]
     assert findings(shop, 0).keys() <= {"backup-disk", "guard-not-installed", "upgrade-data-kept", "disk-filling"}

@@ -17,7 +17,17 @@ from haop.upgrade.record import Programs
 from tests import support
 from tests.conftest import require_hosts, require_image
 from tests.hosts.lab import hosts
-from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, sql, upgrade, writing
+from tests.upgrade.support import (
+    assert_contents,
+    assert_up_keeps_version,
+    current,
+    fill,
+    haop,
+    old_cluster,
+    sql,
+    upgrade,
+    writing,
+)
 
 pytestmark = pytest.mark.runtimes("hosts")
 _KEPT = "SELECT setting FROM pg_settings WHERE name = 'temp_buffers'"
@@ -40,7 +50,8 @@ def test_upgrade_loses_nothing_and_returns(folder):
         assert "begin again: public.sessions of shop" in str(done["plan"]["warnings"])
         assert sql(cluster, _KEPT) == [("1234",)]
         assert not current(cluster).engine.pending()
-        assert "has PostgreSQL 17 since" in haop(other_operator, "up", code=2).stderr
+        assert_up_keeps_version(other_operator, 17)
+        assert_contents(cluster, 17, unlogged_rows=0)
 
         haop(cluster, "upgrade", "--back", "--yes", code=-9, interrupt=("kill", "start db"))
         assert "upgrade was interrupted in" in when_unlocked(other_operator)

@@ -11,6 +11,7 @@ from tests.upgrade.support import (
     add_name_that_is_not_utf8,
     assert_contents,
     assert_public_keys,
+    assert_up_keeps_version,
     current,
     fill,
     haop,
@@ -52,6 +53,9 @@ def test_upgrade_after_a_switchover_and_back(runtime):
         assert sql(cluster, "SELECT count(*) FROM pg_stats WHERE tablename = 't1'") == [(2,)]
         assert sql(cluster, "SHOW synchronous_standby_names") != [("",)]
         assert "already" in haop(cluster, "upgrade", "--to", "17").stdout
+        with support.replaced_text(cluster.project.root / "haop.toml", before):
+            assert_up_keeps_version(cluster, 17)
+        assert_contents(cluster, 17)
 
         assert "in public.ledger of shop" in haop(cluster, "upgrade", "--back", code=2).stderr
         upgrade(cluster, "--back")

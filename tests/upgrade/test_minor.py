@@ -14,11 +14,10 @@ import pytest
 
 from haop.docker.lineage import Lineage
 from haop.system.files import shipped
-from haop.upgrade import configuration
 from haop.upgrade.record import Programs
 from tests import support
 from tests.conftest import require_bindir, require_image
-from tests.upgrade.support import assert_public_keys, current, haop, old_cluster, sql, upgrade, writing
+from tests.upgrade.support import assert_public_keys, current, haop, old_cluster, sql, upgrade, write_programs, writing
 
 # The same PostgreSQL, whose C library has another version and sorts en_US by code points.
 _OTHER_ORDER = r"""FROM postgres:15
@@ -89,7 +88,7 @@ def registry():
 def with_words(image, runtime):
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime, postgres=15)
-        configuration.write(made.project, Programs(15, image=image))
+        write_programs(made.project, Programs(15, image=image))
         with support.running(current(made)) as cluster:
             # As an adopted database has it; haop's own locale has no version.
             sql(cluster, "DROP DATABASE shop WITH (FORCE)", "postgres")

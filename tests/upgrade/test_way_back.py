@@ -68,15 +68,10 @@ def test_exit_code_is_not_0_if_the_application_cannot_write(shop, runtime):
         sql(shop, "ALTER ROLE shop CONNECTION LIMIT -1")
 
 
-def test_edited_stack_is_refused_before_a_node_stops(shop, upgraded, runtime):
-    for cluster, arguments in ((shop, to(runtime, 17)), (upgraded, ("--back",))):
-        file = cluster.project.stack / "postgresql.conf"
-        text = file.read_text()
-        file.write_text(f"{text}# mine\n")
-        try:
-            assert_refused_while_serving(cluster, "was edited by hand", *arguments)
-        finally:
-            file.write_text(text)
+def test_edited_stack_is_refused_before_a_node_stops(shop, runtime):
+    file = shop.project.stack / "postgresql.conf"
+    with support.replaced_text(file, f"{file.read_text()}# mine\n"):
+        assert_refused_while_serving(shop, "was edited by hand", *to(runtime, 17))
 
 
 def test_question_before_a_return_never_understates_the_loss(upgraded):
@@ -99,5 +94,8 @@ def test_return_needs_the_old_data_but_no_healthy_database(upgraded):
 
     sql(upgraded, "UPDATE pg_database SET datcollate = 'no such locale' WHERE datname = 'other one'")
     assert "this loses every write since" in haop(upgraded, "upgrade", "--back", code=2).stderr
+    file = upgraded.project.stack / "postgresql.conf"
+    file.write_text(edited := f"{file.read_text()}# mine\n")
     assert upgrade(upgraded, "--back")["postgres"] == 16
+    assert [each.read_text() for each in upgraded.project.state.glob("edited-*/postgresql.conf")] == [edited]
     assert sql(upgraded, "TABLE orders") == [(1,)]
