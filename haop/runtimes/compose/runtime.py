@@ -494,7 +494,7 @@ class ComposeRuntime(Runtime):
         names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network a guest could never start again
-        networks = self._networks.names
+        networks = list(self._networks.names)
         if self._spec.application.shares_machine and not volumes:
             networks = networks[1:]
         for network in networks:
