@@ -56,7 +56,7 @@ def create(client: docker.APIClient, image: str, argv: Sequence[str], host: Mapp
     )
 
 
-def run(client: docker.APIClient, created: str, seconds: float | None = None) -> tuple[int, str]:
+def run(client: docker.APIClient, created: str, seconds: int | None = None) -> tuple[int, str]:
     """Start a container and wait for its end; returns its exit code and output."""
     client.start(created)
     code = client.wait(created, timeout=seconds)["StatusCode"]
