@@ -19,4 +19,5 @@ def test_plain_shell_files_have_no_jinja() -> None:
 
 def test_sources_of_a_script_include_its_plain_files() -> None:
     """Their hash marks a running pooler as outdated."""
-    assert {*TEMPLATES.glob("pooler/*.sh*"), *TEMPLATES.glob("common/l*.sh")} == {*sources("pooler/pooler.sh.j2")}
+    common = {TEMPLATES / "common" / name for name in ("lib.sh", "log.sh", "role.sh")}
+    assert {*TEMPLATES.glob("pooler/*.sh*"), *common} == {*sources("pooler/pooler.sh.j2")}
