@@ -8,7 +8,7 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-from haop.cli.options import _ON_A_FOLLOWER
+from haop.cli.opening import _ON_A_FOLLOWER
 from haop.features import sidecar_kinds
 from haop.model.config import limits
 from haop.model.config.deployment import COMPOSE, HOSTS, PROCESSES, Deployment

@@ -12,7 +12,9 @@ from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
 from haop.model.service import State
 from haop.operations import render
-from haop.project import GUEST_SERVICE_FILE, claims, identity, replacement
+from haop.project import GUEST_SERVICE_FILE, STATE, claims, identity, replacement
+from haop.project.records import ADOPTION
+from haop.system import state_file
 from haop.system.progress import Progress
 
 
@@ -61,10 +63,11 @@ def restore_files(cluster: Cluster, progress: Progress) -> None:
     is_overwritten = identity.is_peer(project.records, identity.id_in(project.root))
     if is_overwritten or (project.is_applied and not (project.stack / GUEST_SERVICE_FILE).exists()):
         render.write_stack(cluster, progress)
-    if (
-        is_overwritten
-        and (state := Record.read(project.root))
-        and state.override
-        and override.is_written(state.override)
-    ):
+    if not is_overwritten:
+        return
+    if not (path := project.records / ADOPTION).exists():  # 0.3.0 kept it only in the folder, and in the applied copy
+        if not (content := cluster.runtime.applied_files().get(f"{STATE}/{ADOPTION}")):
+            return
+        state_file.replace(path, content)
+    if (state := Record.read(project.root)) and state.override and override.is_written(state.override):
         override.put(state.override, state.override.text)

@@ -17,6 +17,7 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Problem, Service, State
 from haop.operations import render
 from haop.operations.apply import apply
+from haop.project import locks
 from haop.system.progress import NO_PROGRESS
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
@@ -149,13 +150,22 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     _require_mounted(cluster, name)
     _refuse_move(cluster, name)
     service = cluster.services()[name]
-    apply(cluster, NO_PROGRESS, {name: service})
+    if not _is_created(cluster, name):
+        with locks.held(cluster.project, "backup"):
+            apply(cluster, NO_PROGRESS, {name: service})
     cluster.runtime.start(service)
     try:
         yield
     finally:
         if not (before.has_failed or before.is_restarting):  # after a stop it would not return by itself
             cluster.runtime.stop(name)
+
+
+def _is_created(cluster: Cluster, name: str) -> bool:
+    """Whether the service can start with the applied configuration as it is."""
+    if not cluster.project.is_applied:
+        return False
+    return not cluster.deployment.in_containers or bool(cluster.runtime.containers(name).inspect(name))
 
 
 def _require_mounted(cluster: Cluster, name: str) -> None:

@@ -21,6 +21,7 @@ _ON_A_FOLLOWER = {
     "report", "metrics", "notify", "guard", "salvage", "drill follower",
 }  # fmt: skip
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
+_HAS_WARNED = "haop.has_warned"  # there too
 _STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}  # they write records, also beside another command
 
 
@@ -30,6 +31,7 @@ class Reads(Enum):
     APPLIED = auto()
     FOLDER = auto()
     FOLDER_IF_VALID = auto()
+    FOLDER_IF_LOST = auto()  # once all nodes are lost, the backups may be in another place
 
 
 def open_cluster(
@@ -61,12 +63,19 @@ def open_cluster(
     if not changing:
         return cluster
     ctx.with_resource(command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing))
-    if not (ctx.params.get("dry_run") or ctx.params.get("check")):
+    only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
+    if not only_looks:
         migration.run(cluster.project, own_folder)
     wanted = _read(root, reads, has_data=not replacing)  # the last holder of the lock may have applied, or been killed
     _require_allowed(ctx, wanted.project, changing)
     _announce(wanted, ends_with_status=changing == "up")
-    return cluster if wanted.project == cluster.project else Cluster.of(wanted.project)
+    if not wanted.kept:
+        _warn_of_differences(ctx, wanted.project)
+    if wanted.project != cluster.project:
+        cluster = Cluster.of(wanted.project)
+    if not only_looks and changing != "down":
+        _provide_stack(cluster)
+    return cluster
 
 
 def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Reads.APPLIED) -> "Project":
@@ -107,18 +116,15 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
     """
     if not (project := ctx.meta.get(_PROJECT)):
         return
-    from haop.cli.output.console import warn
     from haop.model.config.reading import stray_key_hint
-    from haop.operations import wishes
     from haop.project import CONFIG, unfinished
 
     if isinstance(error, SettingsRejected) and error.unknown_parameter:
         error.hint = stray_key_hint(project.root / CONFIG, key=error.unknown_parameter) or error.hint
     with suppress(OSError):
         error.hint = unfinished.leading_out(project, error.hint)
-        if isinstance(error, Refused) and not wishes.problem(project):
-            for finding in wishes.findings(project):
-                warn(finding.message, unfinished.leading_out(project, finding.hint))
+        if isinstance(error, Refused):
+            _warn_of_differences(ctx, project)
 
 
 def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "Wishes":
@@ -126,9 +132,41 @@ def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "Wishes":
     from haop.project import load
 
     opened = load(root)
+    if reads is Reads.FOLDER_IF_LOST:
+        reads = Reads.FOLDER_IF_VALID if wishes.differs(opened) and _has_lost_its_nodes(opened) else Reads.APPLIED
     if reads is Reads.APPLIED or (reads is Reads.FOLDER_IF_VALID and wishes.problem(opened)):
         return wishes.Wishes(opened, {})
     return wishes.read(opened, has_data=has_data)
+
+
+def _has_lost_its_nodes(project: "Project") -> bool:
+    from haop.cluster import Cluster
+    from haop.model.service import State
+
+    runtime = Cluster.of(project).runtime
+    return all(runtime.state(node.name).state in {State.ABSENT, State.UNKNOWN} for node in project.spec.nodes)
+
+
+def _provide_stack(cluster: "Cluster") -> None:
+    """After `haop down`, Compose creates each container from `stack/` once a command needs it."""
+    from haop.cli.dialogue import Terminal
+    from haop.operations import render, wishes
+    from haop.project import guard_hold
+
+    project = cluster.project
+    if cluster.deployment.has_service_network and wishes.differs(project) and guard_hold.down_since(project):
+        render.refresh(cluster, Terminal())
+
+
+def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
+    """Once for a command: the operator may expect an edit to count."""
+    from haop.cli.output.console import warn
+    from haop.operations import wishes
+
+    if not (ctx.meta.get(_HAS_WARNED) or wishes.problem(project)):
+        ctx.meta[_HAS_WARNED] = True
+        for finding in wishes.findings(project):
+            warn(finding.message, None)
 
 
 def _warn_of_broken_folder(project: "Project") -> None:
@@ -146,7 +184,7 @@ def _announce(wanted: "Wishes", *, ends_with_status: bool) -> None:
 
     terminal = Terminal()
     if wanted.changes:
-        terminal.announce("the folder changes the applied configuration:")
+        terminal.announce("changes since the last haop up, which this command takes from the folder:")
     for key, change in wanted.changes.items():
         terminal.announce(f"  {key}: {change}")
     if not ends_with_status:

@@ -27,7 +27,7 @@ from haop.system.tolerance import tolerated
 _HOLD_SECONDS = 5
 _DISCONNECT = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = %s"
 _NO_RELATION = f"{CONFIG} has [follow], but no other machine is paired with this one"
-_PAIR = "remove the table; haop follow on the other machine writes it"
+_PAIR = Hint("remove the table, then: haop up; haop follow on the other machine writes it", "up")
 
 
 class FollowFeature(Feature):

@@ -82,6 +82,7 @@ def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str
         feature.before_up(cluster)
     runtime.check(cluster.settings())
     sizing.require_memory(project.spec)
+    Cluster.of(project.whole).services()  # a promotion must find their certificates in the applied copy
     services = cluster.services()
     cluster, outdated = apply(cluster, progress, services)
     if changes:

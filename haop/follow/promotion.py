@@ -17,13 +17,13 @@ from haop.follow import channel, configuration, findings, follower
 from haop.follow.config import link_of
 from haop.follow.findings import ACCEPT_LOSS
 from haop.model.config.sidecar import LINK
-from haop.model.hint import Hint
+from haop.model.hint import Hint, only_up
 from haop.model.lsn import Lsn
-from haop.model.service import State
+from haop.model.service import Endpoint, State
 from haop.model.status import Reachable
-from haop.operations import outage, status, up
+from haop.operations import outage, status, up, wishes
 from haop.operations.apply import apply
-from haop.project import Project, config_file, intent, losses, relation, replacement
+from haop.project import Project, config_file, data_version, intent, losses, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Contact, Relation, Stage
 from haop.system.progress import NO_PROGRESS, Progress
@@ -72,6 +72,8 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         return Plan(Way.RESUME, own.peer, (line,) if own.stage is Stage.SOURCE else ())
     if own.stage is not Stage.FOLLOWER:
         return _plan_take_back(project, own, accept_loss=accept_loss)
+    if (version := data_version.read(project)) and version != project.spec.postgres:
+        raise Refused(f"the change to PostgreSQL {version} is not applied", hint=only_up("complete it"))
     if cluster.engine.role_on_disk(name := project.spec.nodes[0].name) is None:
         raise Refused(f"{name} has no data: its clone is not complete", hint="complete it: haop follow")
     try:
@@ -170,11 +172,24 @@ def _run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, s
 
 
 def _ask(project: Project, request: Mapping[str, Any], seconds: float) -> Any:
-    link, own = link_of(project.spec), relation.read(project.records)
+    own = relation.read(project.records)
     try:
-        return channel.ask(project.records, link.peer if link else None, request, seconds)
+        return channel.ask(project.records, _peer(project), request, seconds)
     except Refused as error:
         raise Refused(f"{own and own.peer} cannot hand over: {error.message}", hint=error.hint) from error
+
+
+def _peer(project: Project) -> Endpoint | None:
+    """The folder's address, if the other machine answers there: in a hand-over `haop up` cannot apply a new one."""
+    link = link_of(project.spec)
+    applied_peer = link.peer if link else None
+    if wishes.differs(project):
+        with suppress(ConnectionFailed, Refused):
+            wanted = link_of(wishes.read(project).project.spec)
+            if wanted and wanted.peer and wanted.peer != applied_peer:
+                channel.ask(project.records, wanted.peer, {"ask": "hello"})
+                return wanted.peer
+    return applied_peer
 
 
 def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Refused | None:

@@ -43,6 +43,7 @@ from haop.project import (
 )
 from haop.project.audit import audited
 from haop.project.record_file import converted
+from haop.project.records import is_new_home
 from haop.project.relation import Relation, Stage
 from haop.runtimes.compose import applied_volume, bundle, preflight
 from haop.system.progress import Progress
@@ -174,7 +175,11 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
         if taken := [name for name in (".env", "stack") if (root / name).exists() and not (root / STATE).is_dir()]:
             raise Refused(f"{root} already has a {taken[0]}", hint="name another folder; haop does not overwrite it")
         return True
-    if (own := relation.read(records_of(root))) and own.stage is not Stage.SOURCE:
+    # A command that was killed may not have moved the record to the new home.
+    own = relation.read(records_of(root))
+    if not own and is_new_home(records_of(root)):
+        own = relation.read(root / STATE)
+    if own and own.stage is not Stage.SOURCE:
         if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")
         return False

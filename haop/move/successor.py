@@ -17,7 +17,7 @@ from haop.move import configuration, image, services
 from haop.move.hand_over import primary_of
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, write_project
-from haop.project import CONFIG, Edit, Project, config_file, load_folder, loading, moved, relation, toml_text
+from haop.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, relation, toml_text
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -48,6 +48,8 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     service.require_lines(old.project)
     if not old.runtime.tls:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
+    if not (old.project.authority / "ca.key").exists():
+        applied.restore(old.project.root, old.runtime.applied_files(), only=applied.TLS)
     files, invalid = dict[str, str](), dict[str, str]()
     if (folder / CONFIG).exists():
         project = load_folder(folder)

@@ -1,7 +1,6 @@
 """The one function that changes which configuration a cluster runs."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -30,13 +29,14 @@ def apply(cluster: Cluster, progress: Progress, services: Mapping[str, Service] 
     """
     project = cluster.project
     render.write_stack(cluster, progress)
+    everything = cluster.services()  # it issues the certificates that are staged
     if services is None:
-        services = cluster.services()  # it issues the certificates that are staged
+        services = everything
     config_file.save_edits(project)
     applied.stage(project, cluster.runtime.applied_files)
+    if cluster.deployment.has_service_network and services.keys() != everything.keys():
+        cluster.runtime.provide(everything)  # their secrets are applied together, and the folder's may be stale
     outdated = cluster.runtime.create(services, progress.step)
-    with suppress(ConnectionFailed):  # etcd may not run yet; `confirm` shares it once it does
-        _share(cluster)
     return Applied(replace(cluster, project=applied.as_applied(project)), outdated)
 
 
@@ -44,15 +44,7 @@ def confirm(cluster: Cluster) -> None:
     """Record that a primary runs with the applied configuration."""
     with tolerated("the applied configuration was not recorded", ConnectionFailed, OSError):
         data_version.remember(cluster.project)
-        _share(cluster)
-
-
-def _share(cluster: Cluster) -> None:
-    """Over several hosts, let the other operators' commands see the configuration."""
-    if cluster.project.spec.hosts:
-        from haop.project import shared_configuration  # noqa: PLC0415 - only such a cluster needs etcd's client
-
-        shared_configuration.write(cluster.project)
+        cluster.runtime.share_configuration()
 
 
 def saved(cluster: Cluster) -> Cluster:

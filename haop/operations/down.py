@@ -9,7 +9,7 @@ from haop.model import external_files
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
-from haop.operations import render, wishes
+from haop.operations import wishes
 from haop.project import Project, guard_hold, intent, losses, moved, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Stage
@@ -26,6 +26,8 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
             its volume.
     """
     if cluster.project.spec.hosts and cluster.project.is_applied:  # Compose removes what its files name
+        from haop.operations import render  # noqa: PLC0415 - `haop status` loads this module
+
         render.write_stack(cluster, progress)
     with guard_hold.hold(cluster.project):
         return _down(cluster, progress, volumes=volumes, report=report)

@@ -153,6 +153,9 @@ def _from_hosts(project: Project) -> Joined:
     applied.delete(project)  # what this folder has last applied has the former passwords
     primary_setup.remember(project, project.secrets())
     certificates.issue(project.tls, "haop", "127.0.0.1")
+    if (running := load(project.root)).is_applied:  # for the day on which this folder is broken
+        applied.stage(running, dict)
+        applied.publish_configuration(running)
     HostsRuntime(project, project.secrets().cluster_id).admit()
     record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")
     return Joined(project, tuple(found[newest].files), newest)

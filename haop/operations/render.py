@@ -19,7 +19,7 @@ from haop.operations import placement
 from haop.project import GUEST_SERVICE_FILE, Project, actor, applied, rendering
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import Progress
+from haop.system.progress import NO_PROGRESS, Progress
 
 _MANIFEST = "rendered.json"
 
@@ -79,14 +79,14 @@ def check(project: Project, files: Mapping[str, str]) -> Rendering:
     return changes
 
 
-def refresh(cluster: Cluster) -> Rendering:
+def refresh(cluster: Cluster, progress: Progress = NO_PROGRESS) -> Rendering:
     """Write `stack/`, and the files with which Docker Compose can start it without haop.
 
     Raises:
         Refused: a file was edited by hand.
     """
     cluster = placement.for_render(cluster)
-    changes = write(cluster.project, cluster.stack())
+    changes = write_stack(cluster, progress)
     if cluster.deployment.has_service_network:
         applied.stage(cluster.project, cluster.runtime.applied_files)
     if cluster.deployment.in_containers:
@@ -94,7 +94,7 @@ def refresh(cluster: Cluster) -> Rendering:
     return changes
 
 
-def write_stack(cluster: Cluster, progress: Progress) -> None:
+def write_stack(cluster: Cluster, progress: Progress) -> Rendering:
     """Write `stack/` for a command that needs it. With the applied configuration, no file of the folder prevents that.
 
     Raises:
@@ -108,7 +108,7 @@ def write_stack(cluster: Cluster, progress: Progress) -> None:
             for name in names:
                 state_file.replace(kept / name, (project.stack / name).read_bytes())
                 state_file.remove(project.stack / name)
-    write(project, files)
+    return write(project, files)
 
 
 def write(project: Project, files: Mapping[str, str]) -> Rendering:
@@ -129,7 +129,10 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
             mode = 0o755 if name.endswith(".sh") else 0o644  # readable for the servers' user
             # A file that a power cut has emptied is rendered again, but the owner's own Compose files need this one.
             state_file.replace(project.stack / name, files[name], mode=mode, durable=name == GUEST_SERVICE_FILE)
-        state_file.replace(project.state / _MANIFEST, json.dumps({name: _digest(text) for name, text in files.items()}))
+    # Also without a change: a checkout may have brought the files.
+    if (digests := {name: _digest(text) for name, text in files.items()}) != _manifest(project):
+        state_file.replace(project.state / _MANIFEST, json.dumps(digests))
+    if changes.stale:
         project.record("render", "done", at=SYSTEM_CLOCK.now(), detail=summary(changes.diffs))
     return changes
 

@@ -58,7 +58,7 @@ def read(opened: Project, *, has_data: bool = True) -> Wishes:
 
 def problem(opened: Project) -> Refused | None:
     """Why the folder's files cannot be applied; None if they can."""
-    if _differs(opened):
+    if differs(opened):
         try:
             read(opened)
         except Refused as error:
@@ -68,7 +68,7 @@ def problem(opened: Project) -> Refused | None:
 
 def findings(opened: Project) -> Iterator[Finding]:
     """How the folder differs from the cluster. That is information: nothing that runs reads the folder."""
-    if not _differs(opened):
+    if not differs(opened):
         return
     try:
         wishes = read(opened)
@@ -82,11 +82,13 @@ def findings(opened: Project) -> Iterator[Finding]:
         yield _finding(f"{CONFIG} names PostgreSQL {wanted}, but the cluster has {running}", hint)
     elif wishes.changes:
         yield _not_applied(
-            f"changed in the folder, and not applied: {', '.join(wishes.changes)}", Hint("apply it: haop up", "up")
+            f"changed in the folder since the last haop up: {', '.join(wishes.changes)}",
+            Hint("apply it: haop up", "up"),
         )
 
 
-def _differs(opened: Project) -> bool:
+def differs(opened: Project) -> bool:
+    """Whether the folder has other files than the applied ones, or lacks one."""
     if not (opened.is_applied and opened.uses_folder):
         return False
     try:
@@ -130,7 +132,7 @@ def _relation(opened: Project, written: Project) -> Iterator[_Fact]:
 
 def _adoption(opened: Project, written: Project) -> Iterator[_Fact]:
     applied, wanted = opened.whole.spec, written.whole.spec
-    hint = "only this ends the adoption: haop adopt --undo"
+    hint = Hint("only this ends the adoption: haop adopt --undo", "adopt")
     if (service := applied.application.service) and service != wanted.application.service:
         keys = ["endpoint.service", "endpoint.port", "endpoint.stop_with_stack"] if wanted.endpoint else ["endpoint"]
         message = f'{CONFIG} lacks service = "{service}" under [endpoint], but the cluster keeps that adopted service'

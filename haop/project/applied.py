@@ -6,6 +6,7 @@ Each part of it is a folder with a link `.current` to its present version, so th
 
 import hashlib
 import json
+import os
 import shutil
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -124,10 +125,7 @@ def digest(files: Files) -> str:
 
 def version(project: Project) -> str | None:
     """Changes whenever another configuration is applied; None if there is none."""
-    try:
-        return project.applied.readlink().name
-    except FileNotFoundError:
-        return None
+    return project.applied.resolve().name if os.path.lexists(project.applied) else None
 
 
 def publish_configuration(project: Project) -> None:
@@ -152,6 +150,8 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
         state_file.sync_folder(each)
     (link := folder / NEXT).unlink(missing_ok=True)
     link.symlink_to(name)
+    if current.is_dir() and not current.is_symlink():  # a copy of the folder has followed the link
+        shutil.rmtree(current)
     link.replace(current)
     state_file.sync_folder(folder)
     for old in [each for each in folder.iterdir() if each.name not in {CURRENT, name}]:

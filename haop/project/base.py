@@ -135,11 +135,16 @@ class Project:
     @property
     def tls(self) -> Path:
         """The folder of the cluster's certificate authority, and of the certificates that it has signed."""
-        # Only the folder has the key that signs the certificates of new services.
-        may_need_key = self.edits or self.spec.hosts
-        if self.is_applied and not (may_need_key and (self.authority / "ca.crt").exists()):
-            return self.applied / STATE / "tls"
-        return self.authority
+        applied = self.applied / STATE / "tls"
+        if not self.is_applied:
+            return self.authority
+        # Only the folder has the key, which a service may need that is new to this copy.
+        with suppress(OSError):
+            if self.uses_folder and (self.edits or self.spec.hosts or self.spec.has_link):
+                certificate = (self.authority / "ca.crt").read_bytes()
+                if self.spec.hosts or certificate == (applied / "ca.crt").read_bytes():
+                    return self.authority
+        return applied
 
     @property
     def authority(self) -> Path:

@@ -5,6 +5,7 @@ from copy import deepcopy
 from typing import Any
 
 _TABLES = ("compatibility", "drills", "objectives")
+_PAGES = ("url", "read_page", "write_page", "health_page")  # of [web]
 
 
 def taken(applied: Mapping[str, Any], written: Mapping[str, Any]) -> dict[str, Any]:
@@ -15,6 +16,11 @@ def taken(applied: Mapping[str, Any], written: Mapping[str, Any]) -> dict[str, A
     for table in _TABLES:
         _copy(written, result, table)
     _copy(written["cluster"], result["cluster"], "environment")
+    if str(result["cluster"].get("runtime")).lower() != "compose":  # haop does not run the application
+        _copy(written, result, "web")
+    elif "web" in result and isinstance(written.get("web"), dict):
+        for key in _PAGES:
+            _copy(written["web"], result["web"], key)
     if isinstance(hosts := written.get("hosts"), list):
         for host in result.get("hosts", ()):
             _copy_login(hosts, host)

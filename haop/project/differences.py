@@ -47,9 +47,16 @@ def _of_keys(old: Mapping[str, Any], new: Mapping[str, Any], prefix: str) -> Ite
             yield from _of_keys(before or {}, after, f"{name}.")
         elif after is None:
             yield name, "removed"
-        else:  # the text of a parameter may be a secret
+        else:  # the text of a parameter or a variable may be a secret
             is_text = isinstance(before, str) or isinstance(after, str)
-            yield name, _change(before, after, hidden=name.startswith(_PARAMETERS) and is_text)
+            yield (
+                name,
+                _change(before, after, hidden=_has_variables(prefix) or (name.startswith(_PARAMETERS) and is_text)),
+            )
+
+
+def _has_variables(table: str) -> bool:
+    return "environment" in table.split(".")
 
 
 def _by_name(value: Any) -> Any:
@@ -75,9 +82,10 @@ def _of_tables(old: Mapping[str, Mapping[str, Any]], new: Mapping[str, Mapping[s
             keys = [f"{key} = {value}" if table == "postgres.sizing" else key for key, value in before.items()]
             yield f"[{table}]", _DROPPED + (f"; its keys were {', '.join(keys)}" if keys else "")
             continue
+        is_hidden = table == _PARAMETERS or _has_variables(table)
         for key in {**before, **new[table]}:
             if before.get(key) != new[table].get(key):
-                yield f"{table}.{key}", _change(before.get(key), new[table].get(key), hidden=table == _PARAMETERS)
+                yield f"{table}.{key}", _change(before.get(key), new[table].get(key), hidden=is_hidden)
     yield from ((f"[{table}]", "added") for table in new if table not in old)
 
 

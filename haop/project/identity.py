@@ -26,6 +26,8 @@ def home_of(root: Path) -> Path | None:
         folder = folder_of(home)
         if folder == root and (is_peer(home, written) or _may_describe(root, home)):
             return home
+        if folder == root and _is_in_use(named) and _own_folder(home).get("stamp") == stamp(root):
+            return home  # the files of another cluster of this machine were copied over its own
         # A follower of 0.3.0 has not recorded its folder.
         if folder is None and not _is_in_use(named) and is_peer(home, written):
             return home
@@ -66,8 +68,14 @@ def name_in(folder: Path) -> str | None:
 
 def folder_of(home: Path) -> Path | None:
     """The cluster's own folder, as its home has recorded it."""
-    with suppress(OSError, ValueError, LookupError, TypeError):
-        return Path(json.loads((home / OWN_FOLDER).read_bytes())["path"])
+    path = _own_folder(home).get("path")
+    return Path(path) if isinstance(path, str) else None
+
+
+def stamp(folder: Path) -> str | None:
+    """A value that a renamed folder keeps, and that no copy has; None if it cannot be read."""
+    with suppress(OSError):
+        return str(folder.stat().st_ino)
     return None
 
 
@@ -95,6 +103,12 @@ def _may_describe(root: Path, home: Path) -> bool:
         return name == placement.name_of(home)
     has_files = (root / CONFIG).exists() or os.path.lexists(root / STATE / records.APPLIED)
     return has_files and not id_in(root)
+
+
+def _own_folder(home: Path) -> dict[str, object]:
+    with suppress(OSError, ValueError, TypeError):
+        return dict(json.loads((home / OWN_FOLDER).read_bytes()))
+    return {}
 
 
 def _homes() -> list[Path]:

@@ -27,5 +27,8 @@ def gather(project: Project) -> None:
 
 
 def _is_own_folder(project: Project) -> bool:
+    """Only that has the present records of an earlier release. `haop up` finds out which folder it is."""
+    if identity.is_peer(project.records, identity.id_in(project.root)):
+        return False
     own = identity.folder_of(project.records)
-    return own is None or own == project.root or not os.path.isdir(own)  # noqa: PTH112 - it never raises
+    return own is not None and (own == project.root or not os.path.isdir(own))  # noqa: PTH112 - it never raises

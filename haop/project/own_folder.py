@@ -14,7 +14,7 @@ from pathlib import Path
 
 from haop.errors import BadConfiguration, Refused
 from haop.model.hint import Hint
-from haop.project import Project, audit, peek
+from haop.project import Project, audit, identity, peek
 from haop.project.names import OWN_FOLDER
 from haop.project.record_file import Damaged, RecordFile
 from haop.system import pids
@@ -23,7 +23,7 @@ from haop.system import pids
 @dataclass(frozen=True, slots=True)
 class _Record:
     path: str
-    stamp: str | None  # see `_stamp`
+    stamp: str | None  # see `identity.stamp`
 
 
 def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
@@ -63,7 +63,7 @@ def take_over(project: Project) -> None:
 
 def remember(project: Project, folder: Path | None) -> None:
     """Record `folder` as the cluster's own; None removes the record."""
-    wanted = _Record(str(folder), _stamp(folder)) if folder else None
+    wanted = _Record(str(folder), identity.stamp(folder)) if folder else None
     for file in _files(project):
         if file.read() != wanted:
             file.write(wanted)
@@ -92,14 +92,7 @@ def _places(record: _Record, root: Path) -> Iterator[Path]:
     with suppress(OSError):
         if missing := [each for each in (path, *path.parents) if not each.exists()]:
             moved += (each / path.relative_to(missing[-1]) for each in missing[-1].parent.iterdir())
-    yield from (each.resolve() for each in moved if record.stamp and _stamp(each) == record.stamp)
-
-
-def _stamp(folder: Path) -> str | None:
-    """A value that a renamed folder keeps, and that no copy has; None if it cannot be read."""
-    with suppress(OSError):
-        return str(folder.stat().st_ino)
-    return None
+    yield from (each.resolve() for each in moved if record.stamp and identity.stamp(each) == record.stamp)
 
 
 def _is_same(folder: Path, root: Path) -> bool:

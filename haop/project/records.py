@@ -84,14 +84,14 @@ def gather(state: Path, records: Path, *, is_own_folder: bool = True) -> None:
         state.mkdir(mode=0o755, exist_ok=True)
         if not (state / APPLIED).is_symlink():  # the home has its own
             shutil.rmtree(state / APPLIED, ignore_errors=True)
-        if _is_new(records):
+        if is_new := is_new_home(records):
             state_file.replace(records / _GATHERING, b"")
             for each in _left(state):
                 _move(each, records / each.relative_to(state))
         else:
             _set_aside(state)
         _link(state, records)
-        if is_own_folder and not (records / _GATHERED).exists():  # a copy may be older than a move
+        if (is_new or is_own_folder) and not (records / _GATHERED).exists():  # a copy may be older than a move
             _mirror(state, records)
             state_file.replace(records / _GATHERED, b"")
         state_file.remove(records / _GATHERING)
@@ -103,14 +103,14 @@ def dissolve(home: Path, state: Path) -> None:
         (home / APPLIED).rename(home / f".{APPLIED}")  # from here on the records are those of `.haop`
         state_file.sync_folder(home)
         gather(state, state)
-        _mirror(home, state)
+        _mirror(home, state, replaces=True)
         for name in (*_OTHERS, *_LINKED):
             _move(home / name, state / name)
     shutil.rmtree(home)
 
 
-def _is_new(home: Path) -> bool:
-    """0.3.0 has left no marker, but it has created the folder of the drills."""
+def is_new_home(home: Path) -> bool:
+    """Whether the records have yet to move there. 0.3.0 has left no marker, but the folder of the drills."""
     return (home / _GATHERING).exists() or not any((home / name).exists() for name in (_GATHERED, "drills"))
 
 
@@ -142,9 +142,9 @@ def _link(state: Path, home: Path) -> None:
     state_file.sync_folder(state)
 
 
-def _mirror(source: Path, target: Path) -> None:
+def _mirror(source: Path, target: Path, *, replaces: bool = False) -> None:
     for name in _MIRRORED:
-        if (source / name).is_file():
+        if (source / name).is_file() and (replaces or not (target / name).exists()):
             state_file.replace(target / name, (source / name).read_bytes())
 
 

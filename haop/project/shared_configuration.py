@@ -35,33 +35,37 @@ class Shared:
 
 def write(project: Project) -> None:
     """Raises `ConnectionFailed` unless etcd has a quorum."""
-    if not _can_sign(project):
-        client.delete(client.members(project.spec), project.tls, _key(project))  # it would be outdated
-        return
-    content = json.dumps({"config": project.config, "env_signature": _signature(project, project.text(ENV))})
-    client.put(client.members(project.spec), project.tls, _key(project), f"{_signature(project, content)} {content}")
+    value = ""  # without the key, at least no outdated one stays
+    if _can_sign(project):
+        content = json.dumps({"config": project.config, "env_signature": _signature(project, project.text(ENV))})
+        value = f"{_signature(project, content)} {content}"
+    if not (answer := _first_answer(project)):
+        raise ConnectionFailed("etcd does not answer")
+    member, present = answer
+    if present != value:
+        client.put([member], project.tls, _key(project), value)
 
 
 def read(project: Project) -> Shared | None:
     """None if etcd does not answer, or has no configuration that an operator has signed."""
-    if not _can_sign(project):
+    if not (_can_sign(project) and (answer := _first_answer(project))):
         return None
-    signature, _, content = _first_answer(project).partition(" ")
+    signature, _, content = answer[1].partition(" ")
     if not hmac.compare_digest(signature.encode(), _signature(project, content).encode()):
         return None
     document = json.loads(content)
     return Shared(document["config"], document["env_signature"])
 
 
-def _first_answer(project: Project) -> str:
+def _first_answer(project: Project) -> tuple[Endpoint, str] | None:
     """Ask all members at once: a lost host must not delay every command."""
-    members, answers = client.members(project.spec), queue.SimpleQueue[str | None]()
+    members, answers = client.members(project.spec), queue.SimpleQueue[tuple[Endpoint, str] | None]()
 
     def ask(member: Endpoint) -> None:
         answer = None
         try:
             with suppress(ConnectionFailed, OSError, ValueError):  # `haop status` reports the member
-                answer = client.get([member], project.tls, _key(project)) or ""
+                answer = member, client.get([member], project.tls, _key(project)) or ""
         finally:
             answers.put(answer)
 
@@ -70,7 +74,7 @@ def _first_answer(project: Project) -> str:
     for _ in members:
         if (answer := answers.get()) is not None:
             return answer
-    return ""
+    return None
 
 
 def _can_sign(project: Project) -> bool:

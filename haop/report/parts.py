@@ -23,6 +23,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.service import State
 from haop.operations import logs as operations
+from haop.operations import wishes
 from haop.project import CONFIG, ENV, Event, Project, Secrets
 from haop.report import configuration, logs
 from haop.report.redaction import Redactor
@@ -98,9 +99,16 @@ class _Sources:
         self._document = configuration.parse(self._config) if isinstance(self._config, str) else {}
         env = self._env if isinstance(self._env, str) else ""
         self._variables = configuration.variables(env)
-        names = (str(root), *configuration.names(self._document, env))
-        self.redactor = Redactor(configuration.secrets(self._document, env), names)
         self._project = _attempt(lambda: project.load(root))
+        names = [str(root), *configuration.names(self._document, env)]
+        secrets = [*configuration.secrets(self._document, env)]
+        self._cluster_id = self._variables.get("CLUSTER_ID", "")
+        if isinstance(self._project, Project) and self._project.is_applied:  # the logs are of that configuration
+            config, env = (reading.plain(self._project.text(name)) for name in (CONFIG, ENV))
+            names += configuration.names(configuration.parse(config), env)
+            secrets += configuration.secrets(configuration.parse(config), env)
+            self._cluster_id = configuration.variables(env).get("CLUSTER_ID", "")
+        self.redactor = Redactor(secrets, names)
         self._places = (
             _attempt(self._without_settings) if isinstance(self._project, BadConfiguration) else self._project
         )
@@ -140,6 +148,8 @@ class _Sources:
         content = _json(configuration.allowed(self._document, self.redactor))
         if isinstance(self._project, Exception):
             raise _Incomplete(str(self._project), content)
+        if problem := wishes.problem(self._project):
+            raise _Incomplete(problem.message, content)
         return content
 
     def _variable_names(self) -> str:
@@ -196,7 +206,7 @@ class _Sources:
         # Logs need no password, so a broken .env does not keep them out.
         unused = {field.name: field.name for field in fields(Secrets) if field.name.endswith("_user")}
         unused |= {field.name: "" for field in fields(Secrets) if field.name.endswith("_password")}
-        secrets = Secrets(**unused, values={}, cluster_id=self._variables.get("CLUSTER_ID", ""))
+        secrets = Secrets(**unused, values={}, cluster_id=self._cluster_id)
         runtime = Cluster.of(places, secrets=secrets).runtime
         entries = [*islice(runtime.logs([name], newest_first=True), _ENTRIES)]
         if not entries and runtime.state(name).state is not State.RUNNING:

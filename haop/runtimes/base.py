@@ -208,6 +208,9 @@ class Runtime(Protocol):
         """Get the nodes' programs, and refuse settings that they reject. The data may be of another version."""
         return
 
+    def share_configuration(self) -> None:
+        """Let the commands of other operators see the applied configuration. Raises `ConnectionFailed`."""
+
     def applied_files(self) -> Mapping[str, bytes]:
         """The files of the project's folder as `haop up` has last applied them, by their paths; none if unknown."""
         return {}

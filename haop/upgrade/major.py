@@ -15,6 +15,7 @@ from haop.cluster import Cluster, trends
 from haop.cluster.feature import features, planned_stop, prepare_replacement, stop_features
 from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
+from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
 from haop.operations import outage, status, up
@@ -262,7 +263,10 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
     old, new = (configuration.cluster_with(project, each) for each in (begun.before, begun.after))
     nodes = [node.name for node in project.spec.nodes]
     if begun.primary not in nodes:
-        raise Refused(f"{begun.primary} had the old primary's data, and is not in haop.toml", hint="add it again")
+        raise Refused(
+            f"{begun.primary} had the old primary's data, and is not in haop.toml",
+            hint=Hint("add it again, then: haop up", "up"),
+        )
     # A standby that still has the old version can follow later.
     silent = [name for name in nodes if old.runtime.state(name).state is State.UNKNOWN]
     if silent and (begun.started_at or begun.primary in silent):

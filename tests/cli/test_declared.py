@@ -9,7 +9,7 @@ from haop.cluster import Cluster
 from haop.model.config.spec import ClusterSpec
 from haop.move import configuration as moved
 from haop.operations.init import InitOptions
-from haop.project import load
+from haop.project import env_file, load
 from haop.report import configuration
 from tests import support
 from tests.conftest import Haop
@@ -76,7 +76,7 @@ def test_move_keeps_the_declarations_and_their_passwords(folder: Path) -> None:
     files, _ = moved.files(old.project, folder / "new", InitOptions())
     new = ClusterSpec.from_toml(tomllib.loads(files["haop.toml"]))
     assert (new.all_databases, new.roles) == (old.project.spec.all_databases, ("wiki", "re-ports"))
-    assert PASSWORDS in files[".env"]
+    assert env_file.values(PASSWORDS).items() <= env_file.values(files[".env"]).items()
 
 
 def test_report_takes_the_names_and_hides_the_passwords() -> None:

@@ -528,6 +528,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "upgrade/unfinished.py",
         "adoption/findings.py",
         "adoption/unfinished.py",
+        "operations/wishes.py",
         "follow/findings.py",
         "follow/unfinished.py",
         "model/finding.py",

@@ -177,7 +177,7 @@ def copied(old):
 
 
 def value_of(project, key):
-    document = tomllib.loads(config_file.read(project))
+    document = tomllib.loads(project.config)
     return reduce(lambda table, name: (table or {}).get(name), key.split("."), document)
 
 

@@ -43,7 +43,7 @@ def test_records_move_to_the_home_and_back_without_a_loss(tmp_path, monkeypatch)
 
     for _ in range(2):
         records.gather(state, home)
-        assert {name: each.decode() for name, each in applied.of_folder(home).items()} == files
+        assert {name: each.decode() for name, each in applied.of_folder(home).items()} == {**files, "gathered": ""}
     assert ((state / "guard" / "last").read_text(), records.linked_home(state)) == ("db2", home)
 
     records.dissolve(home, state)

@@ -7,7 +7,7 @@ import typer
 
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
-from haop.cli.opening import open_cluster
+from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.errors import Refused
@@ -70,7 +70,7 @@ def list_backups(
     from haop.backup import commands
     from haop.cli.output import backup as results
 
-    cluster = open_cluster(ctx)
+    cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     for finding in commands.keep_findings(cluster.project.spec):
         Terminal().warn(finding.message, finding.hint)
     if offsite:

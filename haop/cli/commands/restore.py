@@ -16,7 +16,7 @@ from haop.cli.commands.restore_options import (
     parse_target,
 )
 from haop.cli.dialogue import Terminal
-from haop.cli.opening import open_cluster
+from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, folder
 from haop.cli.output import show
 
@@ -153,7 +153,7 @@ def copy(
     bindir = str(pg_bindir.resolve()) if pg_bindir else None
     options = operation.Options(InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image)
     where = folder(ctx) / directory
-    source = open_cluster(ctx)
+    source = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     cluster, recovery = operation.create(source, where, options, request, Terminal(), offsite=offsite)
     assessment = start_copy(source, cluster, Terminal())
     show(results.recovered(recovery, err=as_json))

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from haop.cli.dialogue import Terminal
-from haop.cli.opening import Reads, open_cluster
+from haop.cli.opening import Reads, enter_project, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import Result, show
 from haop.errors import Degraded
@@ -63,8 +63,10 @@ def upgrade(
     wanted = request.Request(
         to=to, check=check, by_dump=by_dump, ctype=ctype, image=image, bindir=bindir, back=back, finish=finish
     )
-    reads = Reads.APPLIED if back or finish else Reads.FOLDER  # a new version may need other settings
-    cluster, terminal = open_cluster(ctx, changing="upgrade", reads=reads), Terminal(yes)
+    cluster, terminal = (
+        open_cluster(ctx, changing="upgrade", reads=_reads(ctx, is_ending=back or finish)),
+        Terminal(yes),
+    )
     try:
         outcome = request.run(cluster, wanted, terminal, terminal)
     except KeyboardInterrupt:
@@ -81,3 +83,14 @@ def upgrade(
         show(Result(text), as_json)
         raise Degraded(f"{outcome.text}, but {refused.message}", hint=refused.hint)
     show(Result(text, {"schema": "haop.upgrade/1", **outcome.document}), as_json)
+
+
+def _reads(ctx: typer.Context, *, is_ending: bool) -> Reads:
+    """Another version may need other settings, and during the switch `haop up` cannot apply them."""
+    from haop.project import load
+    from haop.upgrade import record
+
+    begun = record.read(load(enter_project(ctx)))
+    if begun and begun.is_switching:
+        return Reads.FOLDER_IF_VALID
+    return Reads.APPLIED if is_ending else Reads.FOLDER

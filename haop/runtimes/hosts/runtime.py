@@ -13,13 +13,13 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
-from haop.errors import CommandFailed, Degraded, HaopError, HostUnreachable, Refused
+from haop.errors import CommandFailed, ConnectionFailed, Degraded, HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config.hosts import ALL_ADDRESSES, PROXY, TUNNEL, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
-from haop.project import Project, applied
+from haop.project import Project, applied, shared_configuration
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
@@ -177,12 +177,17 @@ class HostsRuntime(Runtime):
             unreachable = on_each(self._stacks, partial(make, report=report))
             # After `haop down`, `check` had no container to read.
             shared_files.resolve_version(self._project, self._shared())
+            with suppress(ConnectionFailed):  # etcd may not run yet; `haop up` repeats it
+                self.share_configuration()
             applied.publish_configuration(self._project)
             reachable = {name: stack for name, stack in self._stacks.items() if name not in unreachable}
             on_each(reachable, partial(provide, report=report))
             init_scripts.provide(self._project, self._stacks)
             self.admit()
         return outdated
+
+    def share_configuration(self) -> None:
+        shared_configuration.write(self._project)
 
     def former_host(self, name: str) -> str | None:
         """The host on which a sidecar still runs, although `haop.toml` gives it another one."""

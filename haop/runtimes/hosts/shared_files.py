@@ -89,7 +89,11 @@ def share(stack: HostStack, project: Project, node: str) -> None:
 
 
 def _own(project: Project) -> dict[str, str]:
-    files = {ENV: project.text(ENV).replace("\r\n", "\n").replace("\r", "\n")}
+    known = _known(project)
+    files = (
+        dict(known.files) if known and project.is_applied else {}
+    )  # the hosts must not lose what the folder has lost
+    files[ENV] = project.text(ENV).replace("\r\n", "\n").replace("\r", "\n")
     for name in _NAMES:
         if name != ENV and (path := project.root / name).exists():
             files[name] = path.read_text(encoding="utf-8")
