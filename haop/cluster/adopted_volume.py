@@ -6,7 +6,6 @@ from dataclasses import replace
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.spec import node_image
-from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus, put_back_error
 from haop.system.tolerance import tolerated
@@ -27,8 +26,8 @@ def run(cluster: Cluster, node: str, *arguments: str) -> str:
         raise HaopError(f"in the volume of {node}: {error.reason}") from error
 
 
-def missing(cluster: Cluster, status: ClusterStatus) -> Finding | None:
-    """Why there is no primary in a folder that was copied to another machine, where `haop up` would refuse."""
+def missing(cluster: Cluster, status: ClusterStatus) -> str | None:
+    """The node whose volume is not here, as in a folder that was copied to another machine; else None."""
     spec = cluster.project.spec
     if spec.hosts or any(node.service.state is not State.ABSENT for node in status.nodes):
         return None
@@ -36,9 +35,7 @@ def missing(cluster: Cluster, status: ClusterStatus) -> Finding | None:
         from haop.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         if not volumes.exists(cluster.runtime.containers(node).client, volume):
-            message = f"no node answers: the adopted volume {volume} is not on this machine"
-            hint = volumes.hint_without_volume(node)
-            return Finding(code="no-primary", severity=Severity.ERROR, message=message, hint=hint)
+            return node
     return None
 
 

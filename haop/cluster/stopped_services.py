@@ -54,7 +54,12 @@ def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Seq
     outage = next((each for each in findings if each.code == "no-primary"), None)
     if not outage or any(status.reachable):
         return findings
-    if elsewhere := adopted_volume.missing(cluster, status):  # no other hint can help without the data
+    if node := adopted_volume.missing(cluster, status):  # no other hint can help without the data
+        from haop.docker.volumes import hint_without_volume  # noqa: PLC0415 - imports Docker's library, which is slow
+
+        volume = cluster.project.spec.application.volumes[node]
+        message = f"no node answers: the adopted volume {volume} is not on this machine"
+        elsewhere = replace(outage, message=message, hint=hint_without_volume(node))
         return [elsewhere, *(replace(each, hint=None) for each in findings if each is not outage)]
     pause = guard_hold.paused(cluster.project)
     if not (pause and pause.why in {guard_hold.DOWN, guard_hold.STOPPED}):

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from haop.cluster import Cluster
 from haop.endpoint import running
 from haop.errors import DeadlineExceeded, HaopError
+from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.model.text import one_line, shortened
 from haop.system.progress import Progress
@@ -56,7 +57,7 @@ def _await_login(cluster: Cluster, containers: "Containers", container: str, add
         log = " / ".join(helpers.last_lines(containers, container)) or "nothing"
         return HaopError(
             f"{login.user} cannot use the new cluster through {address.host}: {cause}; its log has: {log}",
-            hint=f"nothing has changed for clients; {remedy}; then repeat the command",
+            hint=Hint(f"nothing has changed for clients; {remedy}; then repeat the command", includes=[remedy]),
         )
 
     def has_logged_in() -> bool:

@@ -1,14 +1,17 @@
 """A cause hides its effects, but neither an exit code nor the need for an alert."""
 
+from types import SimpleNamespace
 from typing import get_args
 
 import pytest
 
 from haop import catalogue
 from haop.catalogue import inhibition
+from haop.cluster import stopped_services
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Command, Hint, only_up
 from haop.monitoring.alerts import alert_of
+from tests.observed import cluster, stopped
 
 ENTRIES = catalogue.of_status()
 CAUSES = [entry for entry in ENTRIES.values() if entry.hides or entry.remedies or entry.prevents]
@@ -50,3 +53,14 @@ def test_outage_under_a_held_guard_stays_and_has_its_hint():
 def test_code_of_another_version_stays():
     unknown = Finding(code="of-the-future", severity=Severity.ERROR, message="")
     assert inhibition.apply([unknown]) == (unknown,)
+
+
+def test_missing_adopted_volume_has_the_only_hint(monkeypatch, tmp_path):
+    monkeypatch.setattr(stopped_services.adopted_volume, "missing", lambda *_: "db1")
+    spec = SimpleNamespace(follows=False, application=SimpleNamespace(volumes={"db1": "data"}))
+    shop = SimpleNamespace(project=SimpleNamespace(records=tmp_path, spec=spec))
+    found = [finding("unreachable", "db1", only_up()), finding("no-primary", hint=only_up())]
+    outage, node = stopped_services.explained(shop, cluster(stopped("db1")), found)
+    assert outage.message == "no node answers: the adopted volume data is not on this machine"
+    assert "haop up --from-backup" in outage.hint
+    assert node == finding("unreachable", "db1")
