@@ -162,11 +162,12 @@ def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
     """Once for a command: the operator may expect an edit to count."""
     from haop.cli.output.console import warn
     from haop.operations import wishes
+    from haop.project import unfinished
 
     if not (ctx.meta.get(_HAS_WARNED) or wishes.problem(project)):
         ctx.meta[_HAS_WARNED] = True
         for finding in wishes.findings(project):
-            warn(finding.message, None)
+            warn(finding.message, unfinished.leading_out(project, finding.hint))
 
 
 def _warn_of_broken_folder(project: "Project") -> None:

@@ -82,7 +82,7 @@ def findings(opened: Project) -> Iterator[Finding]:
         yield _finding(f"{CONFIG} names PostgreSQL {wanted}, but the cluster has {running}", hint)
     elif wishes.changes:
         yield _not_applied(
-            f"changed in the folder since the last haop up: {', '.join(wishes.changes)}",
+            f"changed in the folder, and not applied: {', '.join(wishes.changes)}",
             Hint("apply it: haop up", "up"),
         )
 

@@ -30,7 +30,8 @@ _GATHERING, _GATHERED = "gathering", "gathered"  # in the home: during the move,
 _LINKED = (APPLIED, "drills", event_log.NAME, "guard", "losses", "salvage")
 _OTHERS = (
     f"{event_log.NAME}.1", f"{event_log.NAME}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
-    DATA_VERSION, "link", "open.json", "replaced.json", "restoring", "trends.json", "upgrade.json", "upgrade-minor.json",
+    DATA_VERSION, "link", "open.json", "replaced.json", "restoring",
+    "trends.json", "upgrade.json", "upgrade-minor.json",
 )  # fmt: skip
 _LOCKS = {"lock", "acting", "promotion-held"}  # in `guard`: a lock belongs to its file
 

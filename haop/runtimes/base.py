@@ -210,6 +210,7 @@ class Runtime(Protocol):
 
     def share_configuration(self) -> None:
         """Let the commands of other operators see the applied configuration. Raises `ConnectionFailed`."""
+        return
 
     def applied_files(self) -> Mapping[str, bytes]:
         """The files of the project's folder as `haop up` has last applied them, by their paths; none if unknown."""
