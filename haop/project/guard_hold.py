@@ -207,7 +207,11 @@ def holder(project: Project) -> Mapping[str, Any] | None:
 
 
 def pause(project: Project, seconds: float | None, why: str) -> Pause:
-    """Pause the guard for so many seconds; None: indefinitely. A stop keeps an operator's pause for `end_stop`."""
+    """Pause the guard for so many seconds; None: indefinitely.
+
+    During a stop, a timed pause is kept for `end_stop`: at its end the guard would start the nodes. A stop ends an
+    indefinite one, so that a forgotten pause cannot leave the cluster without failover after `haop down` and `haop up`.
+    """
     now = moment()
     new_pause = Pause(
         why=why,
@@ -218,10 +222,16 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
         seconds=now.seconds + (seconds or 0.0),
     )
     former = paused(project)
-    if not (former and new_pause.is_for_stop):
-        forget_kept_pause(project)
-    elif not former.is_for_stop:
+    is_stopped = former is not None and former.is_for_stop
+    if is_stopped and new_pause.until:
+        state_file.replace(_kept_pause_file(project), json.dumps(asdict(new_pause)))
+        if not down_since(project):  # the stop has ended meanwhile
+            _restore_kept_pause(project)
+        return new_pause
+    if former and former.until and new_pause.is_for_stop:
         state_file.replace(_kept_pause_file(project), json.dumps(asdict(former)))
+    elif not (is_stopped and new_pause.is_for_stop):
+        forget_kept_pause(project)
     state_file.replace(_pause_file(project), json.dumps(asdict(new_pause)))
     return new_pause
 
@@ -235,15 +245,18 @@ def resume(project: Project) -> Pause | None:
 
 
 def end_stop(project: Project) -> None:
-    """The nodes run again: end the pause of their stop. An operator's pause from before goes on until its own end."""
+    """The nodes run again: end the pause of their stop. An operator's timed pause goes on until its own end."""
     if not down_since(project):
         return
-    try:
+    _restore_kept_pause(project)
+    if down_since(project):
+        state_file.remove(_pause_file(project))
+        _restore_kept_pause(project)  # an operator may have set one meanwhile
+
+
+def _restore_kept_pause(project: Project) -> None:
+    with suppress(FileNotFoundError):
         _kept_pause_file(project).replace(_pause_file(project))
-    except FileNotFoundError:
-        if down_since(project):  # else the guard and `haop up` have both come here, and the other was first
-            state_file.remove(_pause_file(project))
-    else:
         state_file.sync_folder(_pause_file(project).parent)
 
 

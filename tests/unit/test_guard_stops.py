@@ -53,11 +53,11 @@ def pause_after_start(stopped):
     return guard_hold.paused(watcher._cluster.project)
 
 
-@pytest.mark.parametrize("seconds", [1800, None])
 @pytest.mark.parametrize("reasons", [[guard_hold.STOPPED], [guard_hold.REPLACING, guard_hold.DOWN]], ids=len)
-def test_an_operators_pause_outlasts_a_stop(stopped, seconds, reasons):
+def test_a_timed_pause_outlasts_a_stop(stopped, reasons):
     project = stopped[0]._cluster.project
-    own = guard_hold.pause(project, seconds, "disk snapshot")
+    guard_hold.resume(project)
+    own = guard_hold.pause(project, 1800, "disk snapshot")
     for why in reasons:
         guard_hold.pause(project, None, why)
     assert pause_after_start(stopped) == own
@@ -69,4 +69,23 @@ def test_a_pause_that_was_ended_during_a_stop_does_not_come_back(stopped):
     guard_hold.pause(project, None, guard_hold.STOPPED)
     guard_hold.resume(project)
     guard_hold.pause(project, None, guard_hold.STOPPED)
+    assert pause_after_start(stopped) is None
+
+
+def test_down_and_up_end_an_indefinite_pause(stopped):
+    project = stopped[0]._cluster.project
+    guard_hold.pause(project, None, "disk snapshot")
+    guard_hold.pause(project, None, guard_hold.DOWN)
+    assert pause_after_start(stopped) is None
+
+
+def test_a_timed_pause_during_a_stop_follows_it(stopped):
+    own = guard_hold.pause(stopped[0]._cluster.project, 1800, "disk snapshot")
+    assert pause_after_start(stopped) == own
+
+
+def test_the_end_of_a_timed_pause_does_not_end_a_stop(stopped):
+    project = stopped[0]._cluster.project
+    guard_hold.pause(project, 0, "disk snapshot")
+    assert guard_hold.down_since(project)
     assert pause_after_start(stopped) is None
