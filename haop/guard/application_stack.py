@@ -13,9 +13,10 @@ from itertools import repeat
 from pathlib import Path, PurePosixPath
 
 from haop.cluster import Cluster, adopted_volume
+from haop.cluster.feature import features
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
-from haop.guard.failed_services import has_its_role
+from haop.guard.failed_services import backups_await_up, has_its_role
 from haop.model.config.sections import layout
 from haop.model.service import Request, State
 from haop.operations import down
@@ -174,6 +175,8 @@ def _start(cluster: Cluster) -> None:
 
 def _may_run(project: Project, name: str) -> bool:
     """A superseded machine must write no backups. Asked before each start: the link may just have learnt of it."""
+    if any(name in feature.late_sidecars for feature in features()) and backups_await_up(project):
+        return False
     return name in project.spec.as_follower().sidecars or has_its_role(project)
 
 

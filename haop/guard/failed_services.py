@@ -45,13 +45,13 @@ def _may_start(cluster: Cluster) -> bool:
     project = cluster.project
     if locks.command(project) or guard_hold.reason(project):
         return False
-    if (
-        (replaced := replacement.pending(project))
-        and replaced.is_other_cluster
-        and replacement.Task.ARCHIVE in replaced.tasks
-    ):
-        return False
-    return has_its_role(project)
+    return has_its_role(project) and not backups_await_up(project)
+
+
+def backups_await_up(project: Project) -> bool:
+    """Whether the repository may still be that of the data which were replaced."""
+    replaced = replacement.pending(project)
+    return replaced is not None and replaced.is_other_cluster and replacement.Task.ARCHIVE in replaced.tasks
 
 
 def has_its_role(project: Project) -> bool:

@@ -7,18 +7,21 @@ import pytest
 from haop.cluster import adopted_volume
 from haop.guard import application_stack
 from haop.model.service import ServiceState, State
-from haop.project import load, relation
+from haop.project import load, relation, replacement
 from haop.project.relation import Relation, Stage
 from haop.system import state_file
 from tests import support
 
 
-@pytest.mark.parametrize(("stage", "expected"), [
-    (Stage.SOURCE, {"db1", "db2", "backup", "endpoint"}),
-    (Stage.YIELDED, {"endpoint"}),
-    (Stage.SUPERSEDED, {"endpoint"}),
+@pytest.mark.parametrize(("stage", "is_replaced", "expected"), [
+    (Stage.SOURCE, True, {"db1", "db2", "endpoint"}),
+    (Stage.SOURCE, False, {"db1", "db2", "backup", "endpoint"}),
+    (Stage.YIELDED, False, {"endpoint"}),
+    (Stage.SUPERSEDED, False, {"endpoint"}),
 ])  # fmt: skip
-def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(folder, monkeypatch, stage, expected):
+def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(
+    folder, monkeypatch, stage, is_replaced, expected
+):
     root = support.make_project(folder / "shop", endpoint=True).project.root
     with (root / "haop.toml").open("a") as config:
         config.write(f'\n[backup]\nrepository = "{folder}/backups"\n')
@@ -34,6 +37,8 @@ def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(folder,
     monkeypatch.setattr(adopted_volume, "require_own_files", lambda _: None)
     state_file.replace(application_stack._record(project), "2026-01-31T12:00:00+00:00")
     relation.write(project.records, Relation(stage=stage, peer="second"))
+    if is_replaced:
+        replacement.begin(project, "upgrade", is_other_cluster=True)
 
     application_stack._start(cluster)
 
