@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from haop.adoption.record import ComposeProject, Override
+from haop.docker.compose import reason_without_values
+from haop.errors import CommandFailed
 from haop.system import state_file
 from haop.system.programs import run
 
@@ -90,4 +92,9 @@ def _compose(project: ComposeProject, *arguments: str) -> str:
     options += [reference for file in project.env_files for reference in ("--env-file", file)]
     options += [reference for file in existing_files(project) or project.files for reference in ("--file", file)]
     argv = ("docker", "compose", *options, *arguments)
-    return run(argv, environment=os.environ, cwd=Path(project.folder), timeout=_SECONDS).stdout
+    try:
+        return run(argv, environment=os.environ, cwd=Path(project.folder), timeout=_SECONDS).stdout
+    except CommandFailed as error:
+        if reason := reason_without_values(error.output):
+            raise CommandFailed(reason, hint=f"see the value, in {project.folder}: docker compose config") from None
+        raise

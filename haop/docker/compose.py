@@ -42,7 +42,17 @@ _OUTPUT = re.compile(
     r"(?P<text>.+)"
 )
 _COLOUR = re.compile(r"\x1b\[\d*m")
-_UNREADABLE = re.compile(r"failed to read (.*\.env): line \d+: (unterminated quoted value|unexpected character)?")
+_UNREADABLE = re.compile(r"failed to read (.*?): line \d+: (unterminated quoted value|unexpected character)?")
+_BAD_TEMPLATE = re.compile(r"invalid interpolation format for [\w.-]*\w|Invalid template")
+
+
+def reason_without_values(output: str) -> str | None:
+    """What to report instead of an error in which Compose quotes a variable's value; None for other errors."""
+    if found := _UNREADABLE.search(output):
+        return f"Docker Compose cannot read {found[1]}: {found[2] or 'invalid syntax'}"
+    if found := _BAD_TEMPLATE.search(output):
+        return f"Docker Compose cannot expand a $ in a value: {found[0]}"
+    return None
 
 
 @contextmanager
@@ -51,9 +61,9 @@ def _without_env_values() -> Iterator[None]:
     try:
         yield
     except CommandFailed as error:
-        if found := _UNREADABLE.search(error.output):
-            message = f"Docker Compose cannot read {found[1]}: {found[2] or 'invalid syntax'}"
-            raise BadConfiguration(message, hint="each line needs the form KEY=value, and each quote its end") from None
+        if message := reason_without_values(error.output):
+            hint = "each line needs the form KEY=value, and each quote its end; put a value with $ in single quotes"
+            raise BadConfiguration(message, hint=hint) from None
         raise
 
 
@@ -74,7 +84,7 @@ class Compose:
         """
         with _without_env_values():
             argv, environment = (*self._argv, *arguments), _environment() | self._engine
-            watch(argv, lambda line: None if _UNREADABLE.search(line) else report(line), environment=environment)
+            watch(argv, lambda line: None if reason_without_values(line) else report(line), environment=environment)
 
     def build(
         self, services: Sequence[Service], has_image: Callable[[str], bool], report: Callable[[str], None]

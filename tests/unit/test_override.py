@@ -4,7 +4,7 @@ import pytest
 
 from haop.adoption import application, override
 from haop.adoption.record import ComposeProject, Override
-from haop.errors import HaopError
+from haop.errors import CommandFailed, HaopError
 
 OWN = "services:\n  app:\n    environment: { DEBUG: 1 }"
 LINES = "# >>> haop adopt\n  db: { image: endpoint }\n# <<< haop adopt\n"
@@ -47,3 +47,18 @@ def test_file_is_as_before_if_the_lines_do_not_have_their_effect(planned, file, 
     with pytest.raises(HaopError, match=reason):
         override.write(planned, "shop_data")
     assert file.read_text() == OWN
+
+
+@pytest.mark.parametrize("output", [
+    'failed to read /app/.env.prod: line 2: unterminated quoted value "s3cret',
+    'failed to read /app/.env: Invalid template: "s3cret${"',
+    "invalid interpolation format for services.app.environment.KEY. / You may need to escape any $ / s3cret${",
+])  # fmt: skip
+def test_an_error_of_compose_has_no_value_of_the_application(planned, monkeypatch, output):
+    def fail(*_, **__):
+        raise CommandFailed(f"docker failed with exit code 1: {output}", output=output)
+
+    monkeypatch.setattr(application, "run", fail)
+    with pytest.raises(CommandFailed, match="Docker Compose cannot") as raised:
+        application.configuration(planned.project)
+    assert "s3cret" not in raised.value.message + raised.value.reason
