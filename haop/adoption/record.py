@@ -353,8 +353,10 @@ class Record:
         """The restart policy that the old container had; None if an older release has not recorded it."""
         if self.dump:
             return self.dump.restart
-        found = re.search(r"--restart=(\S+)", " ".join(self.undo))
-        return found[1] if found else self.restart_policy
+        if self.restart_policy is not None:
+            return self.restart_policy
+        found = re.search(r"--restart=(\S+)", " ".join(self.undo))  # the records of 0.3.0 and older have it only there
+        return found[1] if found else None
 
     def require_named(self, name: str) -> None:
         """Raise `Refused` unless that is the adopted container, its volume or its service."""

@@ -87,6 +87,7 @@ def _require_mount(lines: Override, taken: AdoptedVolume, root: Path) -> None:
 def _require_same_version(cluster: Cluster, state: Record) -> None:
     """The old container cannot run on the data of a later version."""
     project = cluster.project
+    # Only for the record of an older release, which lacks `postgres`.
     upgraded_from = (
         int(found[1])
         for event in project.events()

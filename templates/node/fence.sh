@@ -46,7 +46,8 @@ read_marker() {
         rewinding) refuse "an interrupted pg_rewind left $PGDATA unusable: haop rebuild $HAOP_NODE" ;;
         damaged) refuse "fenced: another node was promoted, and the WAL here is damaged; a fresh clone is needed: haop rebuild $HAOP_NODE" ;;
         stranded)
-            if grep -qs "haop rebuild $HAOP_NODE" "$fence.why"; then refuse "$(cat "$fence.why")"; fi  # a full disk cuts it short
+            # A full disk cuts the reason short, and so leaves no newline at its end.
+            if [ -s "$fence.why" ] && [ -z "$(tail -c 1 "$fence.why")" ]; then refuse "$(cat "$fence.why")"; fi
             refuse "its data can neither follow nor be rewound: haop rebuild $HAOP_NODE" ;;
         rejoin | reinstate | restored | rebuild | 'rebuild '*) ;;
         *) if [ -e "$fence" ]; then refuse "fenced: $fence has an unknown text; make this node a standby: haop rejoin $HAOP_NODE"; fi ;;

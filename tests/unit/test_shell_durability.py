@@ -101,3 +101,12 @@ def test_promotion_on_a_full_disk_still_skips_a_timeline(tmp_path: Path, monkeyp
         (command,) = commands
     command = command.replace("%f", "00000002.history").replace("%p", "/dev/full")
     assert subprocess.run(("sh", "-c", command), cwd=tmp_path, capture_output=True, check=False).returncode == 0
+
+
+@pytest.mark.parametrize(("reason", "is_shown"), [("it has diverged\n", True), ("it has div", False)])
+def test_stranded_node_shows_only_a_complete_reason(tmp_path: Path, reason: str, is_shown: bool) -> None:
+    (tmp_path / "fence").write_text("stranded\n")
+    (tmp_path / "fence.why").write_text(reason)
+    commands = 'refuse() { echo "$1"; exit 78; }; read_marker'
+    done = attempt(["node/fence.sh"], commands, fence=tmp_path / "fence", HAOP_NODE="db1")
+    assert (done.returncode, reason in done.stdout) == (78, is_shown)
