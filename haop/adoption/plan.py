@@ -14,6 +14,7 @@ from typing import Any
 from haop.adoption import application, dump, override, passwords, problems, record, renamed, rules
 from haop.adoption.container import connect_client
 from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark
+from haop.adoption.unfinished import outdated_folder
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
 from haop.docker.volumes import exists
@@ -166,12 +167,15 @@ def _rehearsed(adoption: Adoption, server: OldServer, known: Mapping[str, str], 
 
 def _resumed(folder: Path, found: Record, options: AdoptOptions) -> tuple[Path, Record]:
     """Refuse other choices than the adoption began with."""
+    project = load(folder)
+    if not found.released and (finding := outdated_folder(project)):
+        raise Refused(finding.message, hint=finding.hint)
     if options.postgres or options.image:
-        spec = load(folder).spec
+        spec = project.spec
         if options.postgres not in {None, spec.postgres} or options.image not in {None, node_image(spec)}:
             hint = Hint("run it without --postgres and --image; or begin again after: haop adopt --undo", "adopt")
             raise Refused(f"the cluster in {folder} has the image {node_image(spec)} already", hint=hint)
-    if options.stop_with_stack is not None and options.stop_with_stack != load(folder).spec.application.stops_nodes:
+    if options.stop_with_stack is not None and options.stop_with_stack != project.spec.application.stops_nodes:
         hint = Hint(f"set stop_with_stack under [endpoint] in {folder / CONFIG}, then: haop up", "up")
         raise Refused(f"{found.container} is adopted already", hint=hint)
     return folder, found

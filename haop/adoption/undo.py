@@ -12,6 +12,7 @@ from pathlib import Path
 from haop.adoption import application, dump, override, placeholder, renamed, service
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override, Record
+from haop.adoption.unfinished import undone_marker
 from haop.backup.repository import local_time
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
@@ -21,11 +22,12 @@ from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
-from haop.project import STATE, guard_hold, relation
+from haop.project import CONFIG, ENV, STATE, applied, guard_hold, relation
 from haop.project.audit import audited
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.upgrade import databases
 from haop.upgrade import record as upgrades
 
@@ -160,14 +162,14 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
                 docker.drop_roles(old, own, created)
             if state.override:
                 docker.remove_volume(placeholder.name(state.override))
+            _prepare_deletion(cluster)
             if cluster.project.is_applied or cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, report=lambda _: None)
             if state.dump and not state.moved:
                 docker.remove_volume(spec.application.volumes["db1"])
     # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
     shutil.rmtree(cluster.project.stack, ignore_errors=True)
-    with suppress(FileNotFoundError):
-        (root / "haop.toml").rename(root / "haop.toml.undone")
+    (root / "haop.toml").rename(root / "haop.toml.undone")
     undone = root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
     state_file.sync_folder(undone)
     state_file.sync_folder(undone.parent)
@@ -211,6 +213,15 @@ class _Outage(outage.Outage):
         """The record, unless the cluster has the data."""
         state = Record.read(self.project.root)
         return state if state and (state.released or not state.moved) else None
+
+
+def _prepare_deletion(cluster: Cluster) -> None:
+    """The applied copy may be the last one with the passwords of the backups."""
+    project = cluster.project
+    applied.restore(project.root, {name: project.text(name).encode() for name in (CONFIG, ENV)})
+    if project.records != project.state and (marker := undone_marker(project)):
+        with tolerated("an older copy of the folder will not know of the undo", OSError):
+            state_file.replace(marker, b"")
 
 
 def _others_may_be_primary(cluster: Cluster) -> bool:

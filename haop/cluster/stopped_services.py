@@ -14,6 +14,8 @@ from haop.project import guard_hold, relation, replacement
 from haop.project.relation import Stage
 from haop.project.replacement import Task
 
+_STOPPED = {"addon-down", "unreachable"}
+
 
 def explained(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
     """The findings, with what the cluster's records say about services that do not run."""
@@ -65,4 +67,6 @@ def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Seq
     if not (pause and pause.why in {guard_hold.DOWN, guard_hold.STOPPED}):
         return findings
     stopped = replace(outage, message=f"{outage.message}: the cluster was stopped on purpose, with {pause.why}")
+    if pause.why == guard_hold.DOWN:  # one command starts them all
+        findings = [replace(each, hint=None) if each.code in _STOPPED else each for each in findings]
     return [stopped if each is outage else each for each in findings]

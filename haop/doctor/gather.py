@@ -22,7 +22,7 @@ from haop.operations import status
 from haop.pooler import feature as pooler
 from haop.postgres import binaries, examine
 from haop.postgres.connection import REJECTED
-from haop.project import ENV, Project
+from haop.project import Project, applied
 from haop.runtimes.local import preflight
 from haop.unreplicated.findings import for_doctor
 from haop.unreplicated.survey import survey
@@ -294,6 +294,6 @@ def _hashes(cluster: Cluster) -> Mapping[str, str]:
     from haop.docker.compose import Compose  # noqa: PLC0415 - see above
 
     try:
-        return Compose(cluster.project.stack / "compose.yaml", cluster.project.root / ENV).hashes()
+        return Compose(cluster.project.stack / "compose.yaml", applied.env_path(cluster.project)).hashes()
     except HaopError:
         return {}

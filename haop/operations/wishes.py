@@ -13,7 +13,8 @@ from haop.model.hint import Hint
 from haop.project import CONFIG, ENV, Edit, Project, data_version, differences, identity, loading, relation
 from haop.project.names import ID_KEY
 
-_REWRITE = "to get the cluster's own, move {} away, then: haop join"
+_REWRITE = "for the applied version, move {} away and run haop join"
+_ONLY_UNDO = Hint("only haop adopt --undo ends the adoption", "adopt")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +46,10 @@ def read(opened: Project, *, has_data: bool = True) -> Wishes:
     if identity.is_peer(opened.records, identity.id_in(opened.root)):
         message = f"{CONFIG} and {ENV} are those of the other machine; this cluster keeps its own"
         return Wishes(opened, {}, (_finding(message, _REWRITE.format("both")),))
-    written = loading.load_folder(opened.root)
+    facts = [*_service(opened)]  # first: other keys are not valid without it
+    written = loading.load_folder(opened.root, *(fact.edit for fact in facts))
     _require_same_runtime(opened, written)
-    facts = [*_identity(opened, written), *_relation(opened, written), *_adoption(opened, written)]
+    facts += [*_identity(opened, written), *_relation(opened, written), *_volumes(opened, written)]
     if has_data:
         facts += _version(opened, written)
     project = replace(loading.edited(written, *(fact.edit for fact in facts)), edits=())  # the folder stays the user's
@@ -81,8 +83,9 @@ def findings(opened: Project) -> Iterator[Finding]:
         hint = f"set postgres = {running} again; to upgrade: haop upgrade --to {wanted}"
         yield _finding(f"{CONFIG} names PostgreSQL {wanted}, but the cluster has {running}", hint)
     elif wishes.changes:
+        keys = [f"{key} (removed)" if change == differences.REMOVED else key for key, change in wishes.changes.items()]
         yield _not_applied(
-            f"changed in the folder, and not applied: {', '.join(wishes.changes)}",
+            f"changed in the folder, and not applied: {', '.join(keys)}",
             Hint("apply it: haop up", "up"),
         )
 
@@ -117,33 +120,48 @@ def _identity(opened: Project, written: Project) -> Iterator[_Fact]:
         keys.append(ADMIN_KEY)
     for key in keys:
         edit = Edit(ENV, partial(env_file.with_values, changes={key: applied[key]}))
-        yield _Fact(f"{ENV} lacks the {key} of this cluster, which keeps it", _REWRITE.format(ENV), edit)
+        hint = f"write {key}={applied[key]} there again" if key == ID_KEY else _REWRITE.format(ENV)
+        yield _Fact(f"the cluster keeps its {key}; {ENV} has {'another' if wanted.get(key) else 'none'}", hint, edit)
 
 
 def _relation(opened: Project, written: Project) -> Iterator[_Fact]:
     is_related = relation.exists(opened.records)
     if is_related and opened.spec.has_link and not written.spec.has_link:
         message = f"{CONFIG} has no [follow], but the cluster keeps its relation to the other machine"
-        yield _Fact(message, "only this ends it: haop follow --stop", _keys(opened, "follow"))
+        yield _Fact(
+            message, _REWRITE.format(CONFIG) + "; only haop follow --stop ends the relation", _keys(opened, "follow")
+        )
     if not is_related and not opened.spec.has_link and written.spec.has_link:
         message = f"{CONFIG} has [follow], but no other machine is paired with this one"
         yield _Fact(message, "remove the table; haop follow on the other machine writes it", _keys(opened, "follow"))
 
 
-def _adoption(opened: Project, written: Project) -> Iterator[_Fact]:
-    applied, wanted = opened.whole.spec, written.whole.spec
-    hint = Hint("only this ends the adoption: haop adopt --undo", "adopt")
-    if (service := applied.application.service) and service != wanted.application.service:
-        keys = ["endpoint.service", "endpoint.port", "endpoint.stop_with_stack"] if wanted.endpoint else ["endpoint"]
-        message = f'{CONFIG} lacks service = "{service}" under [endpoint], but the cluster keeps that adopted service'
-        yield _Fact(message, hint, _keys(opened, *keys))
-    for node in wanted.nodes:
-        volume = applied.application.volumes.get(node.name)
+def _service(opened: Project) -> Iterator[_Fact]:
+    if not (service := opened.spec.application.service):
+        return
+    try:
+        endpoint = reading.parse(reading.read_text(opened.root / CONFIG)).get("endpoint", {})
+    except (OSError, ValueError):  # `load_folder` says why
+        return
+    if isinstance(endpoint, dict) and endpoint.get("service") != service:
+        keys = ["endpoint.service", "endpoint.port", "endpoint.stop_with_stack"] if endpoint else ["endpoint"]
+        yield _Fact(
+            f"the cluster keeps its adopted service {service}, which {CONFIG} does not name",
+            f'write service = "{service}" under [endpoint] again; ' + _ONLY_UNDO,
+            _keys(opened, *keys),
+        )
+
+
+def _volumes(opened: Project, written: Project) -> Iterator[_Fact]:
+    for node in written.whole.spec.nodes:
+        volume = opened.whole.spec.application.volumes.get(node.name)
         if not volume or volume == node.volume:
             continue
         # The key is the user's if the volume is lost, or if its data were copied to another place.
         if _exists(volume) and not (node.volume and _exists(node.volume)):
-            message = f'{CONFIG} lacks volume = "{volume}" for {node.name}, but the cluster keeps that adopted volume'
+            why = f"{node.volume} does not exist" if node.volume else f"{CONFIG} names none"
+            message = f"{node.name} keeps its adopted volume {volume}; {why}"
+            hint = f'write volume = "{volume}" for {node.name} again; ' + _ONLY_UNDO
             yield _Fact(message, hint, _toml_edit(partial(_set_volume, node.name, volume)))
 
 
@@ -153,7 +171,7 @@ def _version(opened: Project, written: Project) -> Iterator[_Fact]:
     if written.spec.postgres < version and _has_data_of_its_version(opened):
         yield _Fact(
             f"{CONFIG} names PostgreSQL {written.spec.postgres}, but the cluster keeps the {version} of its data",
-            f"write the new version and its programs into {CONFIG}; only this undoes an upgrade: haop upgrade --back",
+            f"set postgres = {version} again, with its image or bindir; only haop upgrade --back undoes an upgrade",
             _keys(opened, "cluster.postgres", "compose.image", "local.bindir"),
         )
 

@@ -1,6 +1,7 @@
 """The roles that haop logs in as, in every cluster."""
 
 import json
+import shlex
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
@@ -84,7 +85,8 @@ class Accounts:
             lines = " ".join(f'"{key}=$(openssl rand -hex 24)"' for key in missing)
             raise BadConfiguration(
                 f"{self._env}: {' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing or empty",
-                hint=f"if the role exists, add its password; for a new one: printf '\\n%s\\n' {lines} >> {ENV}",
+                hint=f"if the role exists, add its password; for a new one: "
+                f"printf '\\n%s\\n' {lines} >> {shlex.quote(str(self._env))}",
             )
         for key in keys.values():
             require_usable(self._env, key, values[key])

@@ -11,6 +11,7 @@ from typing import Any
 from haop.model.config import reading
 from haop.project import ENV, Project, command_keys, config_file
 
+REMOVED = "removed"
 _PARAMETERS = "postgres.parameters"
 _PLAIN = re.compile(r'[\w ",./~\[\]-]*')  # no URL, which may have a password
 _DROPPED = "not carried over"
@@ -32,7 +33,7 @@ def unapplied(applied: Project, wanted: Project) -> dict[str, str]:
     before, after = (each.secrets(exposed=True).values for each in (applied, wanted))
     for key in {**before, **after}:
         if before.get(key) != after.get(key):
-            changes[key] = _change(before.get(key), after.get(key), hidden=True) if key in after else "removed"
+            changes[key] = _change(before.get(key), after.get(key), hidden=True) if key in after else REMOVED
     return changes
 
 
@@ -46,7 +47,7 @@ def _of_keys(old: Mapping[str, Any], new: Mapping[str, Any], prefix: str) -> Ite
                 yield name, "added"
             yield from _of_keys(before or {}, after, f"{name}.")
         elif after is None:
-            yield name, "removed"
+            yield name, REMOVED
         else:  # the text of a parameter or a variable may be a secret
             is_text = isinstance(before, str) or isinstance(after, str)
             yield (

@@ -34,9 +34,18 @@ def load(start: Path) -> Project:
     return project
 
 
-def load_folder(start: Path) -> Project:
-    """The project with the folder's configuration as it is written. To apply that, see `haop.operations.wishes`."""
-    return _of_folder(location.trusted(location.find(start)))
+def load_folder(start: Path, *edits: Edit) -> Project:
+    """The project with the folder's configuration as it is written. To apply that, see `haop.operations.wishes`.
+
+    `edits` are made in the text of `haop.toml` before its keys are checked, and never saved.
+    """
+    root = location.trusted(location.find(start))
+    try:
+        return _of_folder(root, *edits)
+    except BadConfiguration as error:
+        if not error.hint and (identity.records_of(root) / APPLIED_CONFIGURATION).is_dir():
+            error.hint = "correct the file; or move it away, and get the applied one: haop join"
+        raise
 
 
 def load_for_guard(start: Path) -> Project:
@@ -144,8 +153,8 @@ def _as_hosts_have_it(project: Project) -> Project:
     return project
 
 
-def _of_folder(root: Path) -> Project:
-    project = _parsed(root, identity.home_of(root), root)
+def _of_folder(root: Path, *edits: Edit) -> Project:
+    project = _parsed(root, identity.home_of(root), root, *edits)
     if project.home and (former := placements.name_of(project.home)) not in {None, project.spec.name}:
         raise former_name(str(former), project.spec.name)  # in a copied folder, too: it must not share the home
     if project.spec.deployment is COMPOSE:
@@ -153,9 +162,11 @@ def _of_folder(root: Path) -> Project:
     return evaluated(project)
 
 
-def _parsed(root: Path, home: Path | None, source: Path) -> Project:
+def _parsed(root: Path, home: Path | None, source: Path, *edits: Edit) -> Project:
     path = source / CONFIG
     text = _text(path)
+    for edit in edits:
+        text = edit.change(text)
     spec = _spec(path, _document(path, text), Placement())
     return Project(root, spec, home if spec.deployment is COMPOSE else None, config=text)
 

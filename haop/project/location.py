@@ -37,7 +37,8 @@ def find(start: Path) -> Path:
 
 def adopted_projects(application: Path) -> list[Path]:
     """The projects in an application's folder that have had its database service."""
-    guests = (each for each in application.glob("*/") if os.path.isfile(each / STACK / GUEST_SERVICE_FILE))  # noqa: PTH113 - it never raises
+    traces = (f"{STACK}/{GUEST_SERVICE_FILE}", f"{STATE}/secrets/endpoint/passfile")  # a checkout leaves the second
+    guests = (each for each in application.glob("*/") if any(os.path.isfile(each / name) for name in traces))  # noqa: PTH113 - it never raises
     return [*filter(is_project, guests)]
 
 

@@ -5,6 +5,7 @@ takes the same locks.
 """
 
 import fcntl
+import logging
 import os
 import shutil
 import tempfile
@@ -14,6 +15,8 @@ from pathlib import Path
 
 from haop.project import event_log, placement
 from haop.system import state_file
+
+_LOG = logging.getLogger(__name__)
 
 APPLIED = "applied"
 KNOWN_PASSWORD = "secrets/superuser_password"  # noqa: S105 - the name of a file
@@ -132,6 +135,7 @@ def _set_aside(state: Path) -> None:
         folder = Path(tempfile.mkdtemp(prefix="stale-", dir=state))
         for each in stale:
             each.rename(folder / each.name)
+        _LOG.warning("the cluster keeps its own records; those that came with this folder are in %s", folder)
 
 
 def _link(state: Path, home: Path) -> None:

@@ -1,6 +1,7 @@
 """`haop adopt db` in a stack's folder: the application's files and its Compose commands keep working."""
 
 import json
+import shutil
 import subprocess
 
 import psycopg
@@ -16,13 +17,12 @@ from tests.compose.stacks import docker, try_docker
 def assert_up_keeps_the_adoption(haop, stack):
     config, adopted = stack.project / "haop.toml", load(stack.project).spec.application
     without = toml_text.with_node_key(config.read_text(), "db1", "volume", None)
-    for key in ("service", "stop_with_stack"):
-        without = toml_text.with_key(without, "endpoint", key, None)
+    without = toml_text.with_table(without, "endpoint", {"service": None, "stop_with_stack": True})
     with support.replaced_text(config, without):
         done = haop("up", "--yes", "--json")
         assert done.code == 0, done
         hints = [each["hint"] for each in json.loads(done.out)["findings"] if each["code"] == "folder-overruled"]
-        assert hints == ["only this ends the adoption: haop adopt --undo"] * 2
+        assert [each.rpartition("; ")[2] for each in hints] == ["only haop adopt --undo ends the adoption"] * 2
         assert (load(stack.project).spec.application, config.read_text()) == (adopted, without)
         assert stack.sql("SELECT count(*) FROM orders") == "1000"
 
@@ -73,6 +73,7 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         assert stack.sql("INSERT INTO orders VALUES (1002); SELECT count(*) FROM orders") == "1002"
         assert (done := haop("status")).code == 0, done
 
+        older = shutil.copytree(stack.project, folder / "backup" / "older", symlinks=True)
         undone = haop("adopt", "--undo", "--yes")
         assert undone.code == 0, undone
         assert stack.sql("SELECT count(*), current_setting('work_mem') FROM orders") == "1002|9MB"
@@ -81,6 +82,11 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         assert not (folder / "compose.override.yaml").exists()
         assert docker("volume", "ls", "--quiet", "--filter", f"name={stack.name}-ha") == ""
         assert haop("adopt", "db", "--dry-run").code == 0
+
+        older.rename(stack.project)
+        for command in (("status",), ("up",), ("adopt", "db", "--yes")):
+            assert ((done := haop(*command)).code, "this adoption was undone" in done.err) == (2, True), done
+        shutil.rmtree(stack.project)
 
 
 def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monkeypatch):

@@ -95,7 +95,7 @@ def test_up_keeps_the_identity_if_env_has_another(shop, haop):
         done = haop("-C", str(root), "up", "--yes", "--json")
         assert done.code == 0, done
         kept = [each["message"] for each in json.loads(done.out)["findings"] if each["code"] == "folder-overruled"]
-        assert kept == [".env lacks the CLUSTER_ID of this cluster, which keeps it"]
+        assert kept == ["the cluster keeps its CLUSTER_ID; .env has another"]
         assert (load(root).secrets().cluster_id, other in env.read_text()) == (identity, True)
     assert not shop.project.home.with_name(other).exists()
     assert {**stacks.start_times(shop), "guard": ""} == {**started, "guard": ""}

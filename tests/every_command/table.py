@@ -59,8 +59,7 @@ LOOKING = (
     Row("promote --dry-run", ("follows no other machine",), code=2),
     Row("init", ("nothing changed",), states=VALID),
     Row("doctor", states=(COPIED,)),
-    Row("doctor", ("not valid TOML",), states=(BROKEN,), runtimes=("local", "hosts")),
-    Row("doctor", ("not valid TOML",), code=5, states=(BROKEN,), runtimes=("compose",)),  # Compose reads `.env`
+    Row("doctor", ("not valid TOML",), states=(BROKEN,)),
     Row("doctor", ("password in .env",), code=3, states=(EDITED, UNPACKED, OVERWRITTEN)),
     Row("render --check", states=(COPIED,)),
     Row("render --check", ("5MB",), code=3, states=(EDITED,)),

@@ -134,7 +134,10 @@ def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, sho
     assert load(second).spec.parameters["work_mem"] == "7MB"
     stale = haop("-C", str(second), "status", "--json")
     messages = [each["message"] for each in json.loads(stale.out)["findings"] if each["code"] == "not-applied"]
-    assert (stale.code, messages) == (0, ["changed in the folder, and not applied: postgres.parameters.work_mem"])
+    assert (stale.code, messages) == (
+        0,
+        ["changed in the folder, and not applied: postgres.parameters.work_mem (removed)"],
+    )
 
     known = (second / ".env").read_text()
     lines = [
