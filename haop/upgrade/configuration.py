@@ -9,7 +9,9 @@ from haop.cluster import Cluster
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
+from haop.operations import wishes
 from haop.project import CONFIG, Edit, Project, loading, toml_text
+from haop.upgrade import record
 from haop.upgrade.record import Programs
 
 _OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+[\d.]*)?(@.+)?")
@@ -17,6 +19,17 @@ _OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+
 
 def current(spec: ClusterSpec) -> Programs:
     return Programs(spec.postgres, spec.compose.image, spec.local.bindir)
+
+
+def needs_folder(opened: Project, *, is_ending: bool) -> bool:
+    """Whether `haop upgrade` applies the folder. `is_ending` stands for --back and --finish."""
+    begun = record.read(opened)
+    if begun and begun.is_switching:  # the other version may need a correction, and `haop up` is refused
+        return True
+    if is_ending or wishes.problem(opened):
+        return False
+    # `haop up` would change to these programs without comparing their collations.
+    return wishes.differs(opened) and current(wishes.read(opened).project.spec) != current(opened.spec)
 
 
 def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | None) -> Programs:

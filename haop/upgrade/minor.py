@@ -12,7 +12,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import version
-from haop.operations import restart, status, up
+from haop.operations import render, restart, status, up
 from haop.postgres.connection import connected
 from haop.project import config_file, relation
 from haop.project.audit import audited
@@ -191,7 +191,7 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
         HaopError: a step failed; the same command goes on.
     """
     new, project = found.new, found.new.project
-    up.require_unedited_stack(new)
+    render.check(project, new.stack())
     with audited(project, "upgrade") as outcome:
         outcome.detail = f"{', '.join(found.outdated) or 'no node'} to PostgreSQL {found.build}"
         record.write_minor(project, {(use.database, use.oid) for use, _ in found.changed})

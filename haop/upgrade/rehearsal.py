@@ -13,7 +13,7 @@ from haop.model.config.endpoint import WAIT_SECONDS
 from haop.model.hint import only_up
 from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
-from haop.operations import up
+from haop.operations import render, up
 from haop.project import guard_hold, intent
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -108,6 +108,7 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
     jobs.get_programs(new, progress)
     folder.require_mounted(old)
     up.require_startable(new)
+    render.check(new.project, new.stack())  # only an emergency moves edited files away
     source = databases.examine(old)
     _require_convertible(old, new, source, target)
     dependents = _dependents(old, target, progress)

@@ -64,7 +64,7 @@ def upgrade(
         to=to, check=check, by_dump=by_dump, ctype=ctype, image=image, bindir=bindir, back=back, finish=finish
     )
     cluster, terminal = (
-        open_cluster(ctx, changing="upgrade", reads=_reads(ctx, is_ending=back or finish, check=check)),
+        open_cluster(ctx, changing="upgrade", reads=_reads(ctx, is_ending=back or finish)),
         Terminal(yes),
     )
     try:
@@ -85,12 +85,8 @@ def upgrade(
     show(Result(text, {"schema": "haop.upgrade/1", **outcome.document}), as_json)
 
 
-def _reads(ctx: typer.Context, *, is_ending: bool, check: bool) -> Reads:
-    """Another version may need other settings, and during the switch `haop up` cannot apply them."""
+def _reads(ctx: typer.Context, *, is_ending: bool) -> Reads:
     from haop.project import load
-    from haop.upgrade import record
+    from haop.upgrade.configuration import needs_folder
 
-    begun = record.read(load(enter_project(ctx)))
-    if check or (begun and begun.is_switching):
-        return Reads.FOLDER_IF_VALID
-    return Reads.APPLIED if is_ending else Reads.FOLDER
+    return Reads.FOLDER_IF_VALID if needs_folder(load(enter_project(ctx)), is_ending=is_ending) else Reads.APPLIED
