@@ -13,7 +13,19 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop.adoption import accounts, application, dump, override, placeholder, plan, problems, proof, record, undo
+from haop.adoption import (
+    accounts,
+    application,
+    dump,
+    findings,
+    override,
+    placeholder,
+    plan,
+    problems,
+    proof,
+    record,
+    undo,
+)
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.outage import AdoptionOutage
 from haop.adoption.record import Adoption, Record
@@ -112,6 +124,8 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
         state = state.save(folder, done=True)
         if state.override and not state.is_marked:
             placeholder.mark(cluster, state)
+        if state.override:
+            findings.declared_image(project, state.override)  # so that `haop status` need not ask Compose
         apply(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
     return assessment
 

@@ -5,6 +5,7 @@ A note has its advice in the message: with a hint it would change the exit code 
 
 import json
 import re
+import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -25,7 +26,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.project import STATE, applied
+from haop.project import Project, applied, locks
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -163,7 +164,7 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
 
 
 def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[Finding]:
-    spec, image = cluster.project.spec, _declared_image(cluster.project.root, lines)
+    spec, image = cluster.project.spec, declared_image(cluster.project, lines)
     if (
         not image
         or image in {state.image, node_image(spec)}
@@ -183,16 +184,18 @@ def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[F
     )
 
 
-def _declared_image(root: Path, lines: Override) -> str | None:
-    """The image of the service without haop's lines. Compose is asked only after a change of its files."""
-    project, cache = lines.project, root / STATE / _IMAGE_CACHE
+def declared_image(own_project: Project, lines: Override) -> str | None:
+    """The image of the service without haop's lines. A changing command remembers Compose's answer."""
+    project, cache = lines.project, own_project.state / _IMAGE_CACHE
     with suppress(HaopError, OSError, ValueError, KeyError):  # only for a note; Compose reports its broken files
         paths = (*project.files, *(project.env_files or [f"{project.folder}/.env"]))
         version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
         known = json.loads(cache.read_bytes()) if cache.exists() else {}
         if known.get("files") != version:
-            own = override.service_without_lines(lines, root / STATE)
+            with tempfile.TemporaryDirectory() as private:
+                own = override.service_without_lines(lines, Path(private))
             known = {"files": version, "image": None if "build" in own else own.get("image")}
-            state_file.replace(cache, json.dumps(known), durable=False)
+            if locks.COMMAND.command(own_project):
+                state_file.replace(cache, json.dumps(known), durable=False)
         return str(known["image"]) if known["image"] else None
     return None

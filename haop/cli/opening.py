@@ -132,6 +132,10 @@ def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "Wishes":
     from haop.project import load
 
     opened = load(root)
+    if opened.lacks_applied_env:
+        from haop.runtimes.hosts.shared_files import with_applied_env
+
+        opened = with_applied_env(opened)
     if reads is Reads.FOLDER_IF_LOST:
         reads = Reads.FOLDER_IF_VALID if wishes.differs(opened) and _has_lost_its_nodes(opened) else Reads.APPLIED
     if reads is Reads.APPLIED or (reads is Reads.FOLDER_IF_VALID and wishes.problem(opened)):

@@ -63,6 +63,7 @@ class Project:
     uses_folder: bool = True  # the guard does not
     config: str = field(default="", repr=False)  # the text of `haop.toml`
     env: str | None = field(default=None, repr=False)  # that of `.env`; None: the folder's, once it is needed
+    lacks_applied_env: bool = False  # over hosts: another `.env` was applied than this folder knows
     edits: tuple[Edit, ...] = ()  # they are in these texts, and not yet in the folder
 
     def text(self, name: str) -> str:

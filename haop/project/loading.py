@@ -147,7 +147,9 @@ def _as_hosts_have_it(project: Project) -> Project:
         return project
     with suppress(BadConfiguration):  # it is of a newer haop, or needs keys that only `haop join` can fetch
         project.secrets()
-        newer = evaluated(replace(project, config=shared.config, env=shared.env_for(project), is_applied=True))
+        env = shared.env_in(project)
+        newer = replace(project, config=shared.config, env=env or project.text(ENV), lacks_applied_env=not env)
+        newer = evaluated(replace(newer, is_applied=True))
         newer.secrets()
         return newer
     return project

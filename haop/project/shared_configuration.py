@@ -24,20 +24,20 @@ class Shared:
     config: str
     env_signature: str
 
-    def env_for(self, project: Project) -> str:
-        """The folder's `.env` if that is the applied one; else the project's."""
+    def env_in(self, project: Project) -> str | None:
+        """The applied `.env`, if the project or its folder has it."""
+        texts = [project.text(ENV)]
         with suppress(OSError, ValueError):
-            written = reading.read_bytes(project.root / ENV).decode()
-            if _signature(project, written) == self.env_signature:
-                return written
-        return project.text(ENV)
+            texts.append(reading.read_bytes(project.root / ENV).decode())
+        return next((text for text in texts if _signature(project, reading.plain(text)) == self.env_signature), None)
 
 
 def write(project: Project) -> None:
     """Raises `ConnectionFailed` unless etcd has a quorum."""
     value = ""  # without the key, at least no outdated one stays
     if _can_sign(project):
-        content = json.dumps({"config": project.config, "env_signature": _signature(project, project.text(ENV))})
+        env_signature = _signature(project, reading.plain(project.text(ENV)))
+        content = json.dumps({"config": project.config, "env_signature": env_signature})
         value = f"{_signature(project, content)} {content}"
     if not (answer := _first_answer(project)):
         raise ConnectionFailed("etcd does not answer")

@@ -17,7 +17,7 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.cluster import Cluster
-from haop.project import load
+from haop.project import load, load_folder
 from tests import checkout, support
 from tests.conftest import REQUIRED
 from tests.findings import backup_disk
@@ -109,7 +109,7 @@ def append(path: Path, text: str) -> None:
 
 def start(version: Version, project: Path) -> None:
     """`haop up`, and the first backup if the project has a repository: until then the cluster is degraded."""
-    has_backups = "backup" in load(project).spec.sidecars
+    has_backups = "backup" in load_folder(project).spec.sidecars
     version.run(project, "up", "--yes", code=3 if has_backups else 0)
     if has_backups:
         version.run(project, "backup")

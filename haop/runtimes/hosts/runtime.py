@@ -98,7 +98,8 @@ class HostsRuntime(Runtime):
                 check_settings(stack.containers, node_image(self._spec), settings)
 
         on_each(self._stacks, check)
-        shared_files.resolve_version(self._project, self._shared())
+        if self.has_newer_secrets():
+            raise Refused(shared_files.BEHIND, hint=shared_files.TAKE_OVER)
 
     def check_image(self) -> None:
         """Skips unreachable hosts."""
@@ -175,7 +176,7 @@ class HostsRuntime(Runtime):
         with step("create containers") as report:
             on_each(self._stacks, lambda stack: stack.check_base(placed.get(stack.host.name, {}), report))
             unreachable = on_each(self._stacks, partial(make, report=report))
-            # After `haop down`, `check` had no container to read.
+            # Only here: after `haop down` there was no container to read.
             shared_files.resolve_version(self._project, self._shared())
             with suppress(ConnectionFailed):  # etcd may not run yet; `haop up` repeats it
                 self.share_configuration()

@@ -6,11 +6,12 @@ number distinguishes an operator's change from an update that a host has missed.
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from haop.errors import Refused
-from haop.project import ENV, STATE, Project
+from haop.errors import HaopError, Refused
+from haop.project import ENV, STATE, Project, shared_configuration
 from haop.runtimes.hosts.stack import FILES, HostStack, packed
 from haop.system import state_file
 
@@ -39,6 +40,20 @@ def fetch(stack: HostStack, node: str) -> Shared | None:
     return _parsed(json.loads(text)) if text else None
 
 
+def with_applied_env(project: Project) -> Project:
+    """The project with the `.env` that etcd names as applied, from the first host that has it. Writes nothing."""
+    if not (applied := shared_configuration.read(project)):
+        return project
+    for node in project.spec.nodes:
+        host = project.spec.hosts.host(project.spec.host_of(node.name))
+        with suppress(HaopError):  # `haop status` reports the host, and a password that does not work
+            if shared := fetch(HostStack(project, None, host), node.name):
+                fetched = replace(project, env=shared.files[ENV])
+                if applied.env_in(fetched):
+                    return fetched
+    return project
+
+
 def write(project: Project, shared: Shared) -> None:
     """Write the files into the project with mode 0600; `.env` last, so that an interrupted run can be repeated.
 
@@ -65,7 +80,8 @@ def resolve_version(project: Project, newest: Shared | None) -> None:
     """
     own, known = _own(project), _known(project)
     if newest and newest.files == own:
-        _remember(project, newest)
+        if not project.lacks_applied_env:  # else the folder's older file would count as a change of the newest
+            _remember(project, newest)
         return
     if is_behind(project, newest):
         raise Refused(BEHIND, hint=TAKE_OVER)
@@ -83,6 +99,8 @@ def is_behind(project: Project, newest: Shared | None) -> bool:
 
 def share(stack: HostStack, project: Project, node: str) -> None:
     """Store the files with a node, unless its copy is current."""
+    if project.lacks_applied_env:
+        return
     shared = _known(project) or Shared(1, _own(project))
     if fetch(stack, node) != shared:
         stack.containers.files.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))
