@@ -20,6 +20,7 @@ from haop.errors import Refused
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, placement, render
+from haop.operations.apply import apply
 from haop.operations.init import InitOptions
 from haop.project import CONFIG, ENV, env_file, rendering, toml_text
 from haop.system.clock import SYSTEM_CLOCK
@@ -148,8 +149,8 @@ def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsi
 def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
     """Read the local repository. No service starts: the script runs alone, in containers with a read-only mount."""
     reader = _with_sidecars(source, cluster, BackupService.of(source, running=False).archive)
-    render.write(cluster.project, {**cluster.stack(), "backup.sh": reader.stack()["backup.sh"]})
-    cluster.runtime.create(cluster.services(), progress.step)
+    render.update(cluster.project, "backup.sh", reader.stack()["backup.sh"])
+    apply(cluster, progress)
     try:
         yield Origin(replace(BackupService.of(reader, running=False), read_only=True), None, progress)
     finally:
@@ -163,10 +164,9 @@ def _from_store(source: Cluster, cluster: Cluster, progress: Progress) -> Iterat
     assert isinstance(offsite, Offsite)
     fetched.mkdir(parents=True)
     reader = _with_sidecars(source, cluster, Archive(repository=str(fetched), times=(), keep_seconds=None), offsite)
-    render.write(reader.project, reader.stack())
     services, store = reader.services(), OffsiteStore.of(reader)
     try:
-        reader.runtime.create(services, progress.step)
+        apply(reader, progress, services)
         reader.runtime.start(services[Archive.name])
         service = BackupService.of(reader)
         service.read(nowait=True)  # wait until the service has initialised the folder

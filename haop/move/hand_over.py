@@ -195,6 +195,7 @@ def _hand_over(
         _stop_edited_copy(new, progress)
     with runtime.reverse_tunnel(endpoint) as reachable:
         moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
+        render.write_stack(new, progress, is_urgent=True)  # a cluster that has moved refuses `haop render`
         apply(new, progress, new.engine.services())
         _admit(old, new)
         new_engine.follow(progress)

@@ -94,14 +94,14 @@ def refresh(cluster: Cluster, progress: Progress = NO_PROGRESS) -> Rendering:
     return changes
 
 
-def write_stack(cluster: Cluster, progress: Progress) -> Rendering:
-    """Write `stack/` for a command that needs it. With the applied configuration, no file of the folder prevents that.
+def write_stack(cluster: Cluster, progress: Progress, *, is_urgent: bool = False) -> Rendering:
+    """Write `stack/` for a command that needs it. If applied or urgent, edited files are moved away.
 
     Raises:
-        Refused: the configuration is the folder's, and a file was edited by hand.
+        Refused: otherwise, if a file was edited by hand.
     """
     project, files = cluster.project, cluster.stack()
-    if project.is_applied and (names := edited(project, compare(project, files))):
+    if (project.is_applied or is_urgent) and (names := edited(project, compare(project, files))):
         state_file.make_folder(project.state)
         kept = Path(tempfile.mkdtemp(prefix="edited-", dir=project.state))
         with progress.step(f"move the edited {summary(names)} from stack/ to {kept.relative_to(project.root)}"):
