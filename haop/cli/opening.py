@@ -61,6 +61,8 @@ def open_cluster(
     if _command(ctx) in _STEER_THE_GUARD:
         migration.run(cluster.project)
     if not changing:
+        if reads is Reads.FOLDER_IF_LOST:  # it may have to create the backup service from them
+            _announce(wanted, ends_with_status=False)
         return cluster
     ctx.with_resource(command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing))
     only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
@@ -129,13 +131,8 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
 
 def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "Wishes":
     from haop.operations import wishes
-    from haop.project import load
 
-    opened = load(root)
-    if opened.lacks_applied_env:
-        from haop.runtimes.hosts.shared_files import with_applied_env
-
-        opened = with_applied_env(opened)
+    opened = wishes.applied_project(root)
     if reads is Reads.FOLDER_IF_LOST:
         reads = Reads.FOLDER_IF_VALID if wishes.differs(opened) and _has_lost_its_nodes(opened) else Reads.APPLIED
     if reads is Reads.APPLIED or (reads is Reads.FOLDER_IF_VALID and wishes.problem(opened)):

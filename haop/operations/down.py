@@ -14,6 +14,7 @@ from haop.project import Project, guard_hold, intent, losses, moved, relation, r
 from haop.project.audit import audited
 from haop.project.relation import Stage
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 
 def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callable[[str], None]) -> tuple[str, ...]:
@@ -28,7 +29,8 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
     if cluster.project.spec.hosts and cluster.project.is_applied:  # Compose removes what its files name
         from haop.operations import render  # noqa: PLC0415 - `haop status` loads this module
 
-        render.write_stack(cluster, progress)
+        with tolerated("stack/ may be outdated", OSError):
+            render.write_stack(cluster, progress)
     with guard_hold.hold(cluster.project):
         return _down(cluster, progress, volumes=volumes, report=report)
 

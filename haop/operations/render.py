@@ -6,6 +6,7 @@ Also records the programs that haop.toml names, so that `haop up` can report a c
 import difflib
 import hashlib
 import json
+import logging
 import os
 import tempfile
 from collections import Counter
@@ -21,6 +22,7 @@ from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 
+_LOG = logging.getLogger(__name__)
 _MANIFEST = "rendered.json"
 
 _PROGRAMS_FILE = "programs.json"
@@ -108,6 +110,8 @@ def write_stack(cluster: Cluster, progress: Progress, *, is_urgent: bool = False
             for name in names:
                 state_file.replace(kept / name, (project.stack / name).read_bytes())
                 state_file.remove(project.stack / name)
+        if progress is NO_PROGRESS:
+            _LOG.warning("the edited files of stack/ are in %s", kept)
     return write(project, files)
 
 

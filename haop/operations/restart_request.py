@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from haop.cluster import Cluster
 from haop.errors import PrimaryChanged, Refused
-from haop.operations import declared, restart, status, switchover, up
-from haop.project import Project, load
+from haop.model.hint import only_up
+from haop.operations import declared, restart, status, switchover, up, wishes
+from haop.project import intent, load
 from haop.system.dialogue import Operator
 
 
@@ -18,30 +19,29 @@ def run(cluster: Cluster, node: str | None, operator: Operator, *, rolling: bool
         for finding in switchover.warnings_of_restart(cluster):
             operator.warn(finding.message, finding.hint)
         operator.confirm("Restart the standbys, switch over, restart the old primary?")
-        restart.rolling(cluster, operator, _prepare(cluster, operator))
+        cluster, outdated = _prepare(cluster, operator)
+        restart.rolling(cluster, operator, outdated)
     elif node:
         if was_primary := restart.is_primary(cluster, node):
             operator.confirm(f"Restart the primary {node}? Clients are disconnected until it is back.")
-        _prepare(cluster, operator)
+        cluster, _ = _prepare(cluster, operator)
         if not was_primary and restart.is_primary(cluster, node):
             raise PrimaryChanged(node)
         restart.restart_node(cluster, node, operator)
     else:
         operator.confirm("Restart all nodes? Clients are disconnected until they are back.")
-        _prepare(cluster, operator)
+        cluster, _ = _prepare(cluster, operator)
         restart.restart_all(cluster, operator)
     return status.observe(cluster)
 
 
-def _prepare(cluster: Cluster, operator: Operator) -> Sequence[str]:
+def _prepare(cluster: Cluster, operator: Operator) -> tuple[Cluster, Sequence[str]]:
     """A node that restarts with a new password could not replicate before the primary has it, too."""
-    before = load(cluster.project.root)
-    if _set_by_sql(before) != _set_by_sql(cluster.project) and Cluster.of(before).engine.observe().primary:
+    before = wishes.applied_project(cluster.project.root)
+    if wishes.needs_sql(before, cluster.project) and Cluster.of(before).engine.observe().primary:
+        if intent.read(cluster.project) or cluster.engine.plan_host_changes():  # these have questions of their own
+            raise Refused("a restart cannot apply these changes", hint=only_up("first apply them"))
+        operator.remark("passwords, roles, databases or the durability have changed, so haop up runs first")
         up.up(cluster, operator)
-    return restart.prepare(cluster, operator)
-
-
-def _set_by_sql(project: Project) -> tuple[object, ...]:
-    """What no restart puts into effect."""
-    spec = project.spec
-    return project.secrets().values, spec.durability, spec.sync_strict, spec.zero_loss, spec.roles, spec.all_databases
+        cluster = Cluster.of(load(cluster.project.root))  # it may have made edits of its own
+    return cluster, restart.prepare(cluster, operator)

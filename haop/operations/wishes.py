@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from haop.errors import BadConfiguration, HaopError, Refused
@@ -29,6 +30,28 @@ class _Fact:
     message: str
     hint: str  # names the command that owns it
     edit: Edit  # writes it into the folder's text
+
+
+def applied_project(root: Path) -> Project:
+    """As `load`. Over hosts, a host has the applied `.env` if this folder has never seen it."""
+    opened = loading.load(root)
+    if not opened.lacks_applied_env:
+        return opened
+    from haop.runtimes.hosts.shared_files import with_applied_env  # noqa: PLC0415 - slow, and only needed over hosts
+
+    return with_applied_env(opened)
+
+
+def needs_sql(applied: Project, wanted: Project) -> bool:
+    """Whether they differ in something that only `haop up` sets, and no restart."""
+
+    def of(project: Project) -> tuple[object, ...]:
+        spec, secrets = project.spec, project.secrets()
+        roles = {role: secrets.values.get(spec.password_key(role)) for role in spec.roles}
+        logins = replace(secrets, values={}), secrets.admin_password, roles
+        return logins, spec.durability, spec.sync_strict, spec.zero_loss, spec.all_databases
+
+    return of(applied) != of(wanted)
 
 
 def read(opened: Project, *, has_data: bool = True) -> Wishes:
@@ -82,6 +105,10 @@ def findings(opened: Project) -> Iterator[Finding]:
     if wanted > running:
         hint = f"set postgres = {running} again; to upgrade: haop upgrade --to {wanted}"
         yield _finding(f"{CONFIG} names PostgreSQL {wanted}, but the cluster has {running}", hint)
+    elif opened.lacks_applied_env:
+        from haop.runtimes.hosts.shared_files import BEHIND, TAKE_OVER  # noqa: PLC0415 - as above
+
+        yield _not_applied(BEHIND, TAKE_OVER)
     elif wishes.changes:
         keys = [f"{key} (removed)" if change == differences.REMOVED else key for key, change in wishes.changes.items()]
         yield _not_applied(

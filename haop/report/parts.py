@@ -99,7 +99,7 @@ class _Sources:
         self._document = configuration.parse(self._config) if isinstance(self._config, str) else {}
         env = self._env if isinstance(self._env, str) else ""
         self._variables = configuration.variables(env)
-        self._project = _attempt(lambda: project.load(root))
+        self._project = _attempt(lambda: wishes.applied_project(root))
         names = [str(root), *configuration.names(self._document, env)]
         secrets = [*configuration.secrets(self._document, env)]
         self._cluster_id = self._variables.get("CLUSTER_ID", "")

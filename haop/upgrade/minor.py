@@ -12,7 +12,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import version
-from haop.operations import render, restart, status, up
+from haop.operations import render, restart, status, up, wishes
 from haop.postgres.connection import connected
 from haop.project import config_file, relation
 from haop.project.audit import audited
@@ -136,6 +136,11 @@ def plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
 
 
 def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
+    if wishes.needs_sql(wishes.applied_project(cluster.project.root), cluster.project):
+        raise Refused(
+            "the folder changes the programs together with passwords, roles, databases or the durability",
+            hint=Hint("name the former programs in haop.toml; haop up; then upgrade with --image or --bindir", "up"),
+        )
     cluster.runtime.check(cluster.settings())
     new, primary = configuration.cluster_with(cluster.project, after), whole_primary(cluster)
     pending = record.read_minor(cluster.project)

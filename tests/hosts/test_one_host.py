@@ -17,10 +17,12 @@ from haop.engines.patroni.engine import PatroniEngine
 from haop.etcd import https
 from haop.model.health import Health
 from haop.model.service import State
-from haop.operations import status
+from haop.operations import status, wishes
+from haop.operations.apply import apply
 from haop.operations.up import up
 from haop.project import actor, guard_hold, load, toml_text
 from haop.system.programs import run
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
@@ -147,6 +149,10 @@ def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, sho
     (second / ".env").write_text("\n".join(lines) + "\n")
     done = haop("-C", str(second), "up", "--yes")
     assert done.code == 0, done.err
+    stale = haop("-C", str(first), "status")
+    assert (stale.code, "was changed on another machine" in stale.out) == (0, True), stale
+    for _ in range(2):  # as in a restore; the second time, its own applied copy has the new passwords
+        apply(Cluster.of(wishes.applied_project(first)), NO_PROGRESS)
     refused = haop("-C", str(first), "up", "--yes")
     assert (refused.code, "was changed on another machine" in refused.err) == (2, True), refused.err
     # The first operator copies the new .env, then reverts the passwords.

@@ -12,6 +12,7 @@ from typing import Any
 
 from haop.errors import HaopError, Refused
 from haop.project import ENV, STATE, Project, shared_configuration
+from haop.project import applied as applied_copy
 from haop.runtimes.hosts.stack import FILES, HostStack, packed
 from haop.system import state_file
 
@@ -80,7 +81,8 @@ def resolve_version(project: Project, newest: Shared | None) -> None:
     """
     own, known = _own(project), _known(project)
     if newest and newest.files == own:
-        if not project.lacks_applied_env:  # else the folder's older file would count as a change of the newest
+        # An older file in the folder would otherwise count as a change of the newest one.
+        if not project.is_applied or applied_copy.env_path(project) == project.root / ENV:
             _remember(project, newest)
         return
     if is_behind(project, newest):
@@ -99,10 +101,8 @@ def is_behind(project: Project, newest: Shared | None) -> bool:
 
 def share(stack: HostStack, project: Project, node: str) -> None:
     """Store the files with a node, unless its copy is current."""
-    if project.lacks_applied_env:
-        return
     shared = _known(project) or Shared(1, _own(project))
-    if fetch(stack, node) != shared:
+    if shared.files == _own(project) and fetch(stack, node) != shared:  # else this folder knows only older ones
         stack.containers.files.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))
 
 
