@@ -17,6 +17,11 @@ from haop.system.waiting import wait_until
 _HERE = Path(__file__).parent
 _SSH = Path("/etc/ssh/ssh_config.d")
 _DISKS: dict[tuple[str, ...], Path] = {}
+_LAYERS = (
+    "docker/overlay2",
+    "docker/containerd/daemon/io.containerd.content.v1.content/blobs",
+    "docker/containerd/daemon/io.containerd.snapshotter.v1.overlayfs/snapshots",
+)
 
 
 class Network:
@@ -120,9 +125,16 @@ class Host:
 
     def power_off(self) -> None:
         """Kill all processes of the host at once."""
+        self._end(signal.SIGKILL)
+
+    def shut_down(self) -> None:
+        """Let Docker stop its containers first. The daemon is the host's init process."""
+        self._end(signal.SIGTERM)
+
+    def _end(self, how: signal.Signals) -> None:
         if self._process:
             with suppress(ProcessLookupError):
-                os.kill(self._init_pid, signal.SIGKILL)
+                os.kill(self._init_pid, how)
             self._process.wait()
             self._network.unplug(str(self._number))
             self._process, self._init_pid = None, 0  # another process may get the id, and with it `run` and `engine`
@@ -199,13 +211,18 @@ def _disk_with(images: Sequence[str], host: Host, dockerd: Sequence[str]) -> Pat
     return _DISKS[key]
 
 
-def _copy_disk(disk: Path, folder: Path) -> None:
-    """Image layers never change, so they are hard-linked."""
-    shutil.copytree(disk, folder, symlinks=True, ignore=shutil.ignore_patterns("docker"))
-    (folder / "docker").mkdir()
-    for path in (disk / "docker").iterdir():
-        link = ("--link",) if path.name == "overlay2" else ()
-        run(("cp", "--archive", *link, str(path), str(folder / "docker")), timeout=300)
+def copy_disk(disk: Path, folder: Path) -> None:
+    """Give a host that is off the files of another one. Image layers never change, so they are hard-linked."""
+    layers = [disk / path for path in _LAYERS if (disk / path).exists()]
+    folder.mkdir()
+    for source in (disk, *sorted({parent for path in layers for parent in path.parents if disk in parent.parents})):
+        target = folder / source.relative_to(disk)
+        target.mkdir(exist_ok=True)
+        for path in source.iterdir():
+            if path in layers:
+                run(("cp", "--archive", "--link", str(path), str(target)), timeout=300)
+            elif not any(path in layer.parents for layer in layers):
+                run(("cp", "--archive", str(path), str(target)), timeout=300)
 
 
 @contextmanager
@@ -214,6 +231,17 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
 
     `dockerd` is the command of another Docker daemon than this machine's.
     """
+    with empty_hosts(count, dockerd) as made:
+        disk = _disk_with(images, made[0], dockerd)
+        for host in made:
+            copy_disk(disk, host.folder)
+            host.start()
+        yield made
+
+
+@contextmanager
+def empty_hosts(count: int, dockerd: Sequence[str]) -> Iterator[list[Host]]:
+    """Hosts that are off, and have no disk yet."""
     folder = _new_folder()
     network = Network()
     made = [Host(number, network, folder, dockerd) for number in range(1, count + 1)]
@@ -231,10 +259,6 @@ def hosts(count: int, images: Sequence[str], dockerd: Sequence[str] = ()) -> Ite
         stack.callback(ssh.unlink)
         for host in made:
             stack.callback(host.power_off)
-        disk = _disk_with(images, made[0], dockerd)
-        for host in made:
-            _copy_disk(disk, host.folder)
-            host.start()
         yield made
 
 
