@@ -102,8 +102,8 @@ class OldContainerClient:
         state, neighbours = found["State"], self._neighbours(found)
         running = state["Running"] and not state["Paused"] and not state["Restarting"]
         environment |= self._from_files(found["Id"], environment) if running else {}
-        with translate_errors(f"inspect the image {config['Image']}"):
-            of_image = dict(_variables(self._client.inspect_image(found["Image"])["Config"]))  # type: ignore[no-untyped-call]
+        image = self._image(found["Image"]) or self._image(config["Image"])
+        of_image = dict(_variables(image["Config"])) if image else {}
         return OldContainer(
             id=found["Id"],
             name=found["Name"].lstrip("/"),
@@ -139,6 +139,12 @@ class OldContainerClient:
             volume_users=self._volume_users(found["Id"], mounts, environment.get("PGDATA", "")),
         )
 
+    def _image(self, reference: str) -> dict[str, Any] | None:
+        """None if it is gone: with the containerd store, a build or a pull drops an image that is in use."""
+        with translate_errors(f"inspect the image {reference}"), suppress(NotFound):
+            return dict(self._client.inspect_image(reference))  # type: ignore[no-untyped-call]
+        return None
+
     def require_capable(self) -> None:
         require_capable(self._client)
 
@@ -158,6 +164,9 @@ class OldContainerClient:
         name = old.image_name
         with translate_errors(f"inspect the image {name}"):
             identity = self._client.inspect_container(old.id)["Image"]
+            if not self._image(identity):
+                hint = "create the container from the present image: docker compose up --detach --force-recreate"
+                raise Refused(f"a build or a pull has dropped the image that {old.name} runs", hint=hint)
             if "@" in name:
                 return old
             if digest := registry.published_digest(self._client, name, identity):

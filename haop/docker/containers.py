@@ -437,10 +437,13 @@ class Containers:
                 return ()
 
     def digest(self, image: str) -> str:
-        """The registry's digest of the image with this ID; the ID if it came from no registry."""
+        """The registry's digest of the image with this ID; the ID if it came from no registry, or is gone."""
         if image not in self._digests:
             with translate_errors(f"inspect the image {image}"):
-                digests = self.client.inspect_image(image)["RepoDigests"]  # type: ignore[no-untyped-call]
+                try:
+                    digests = self.client.inspect_image(image)["RepoDigests"]  # type: ignore[no-untyped-call]
+                except NotFound:
+                    return image
             self._digests[image] = str(digests[0]).partition("@")[2] if digests else image
         return self._digests[image]
 

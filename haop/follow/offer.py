@@ -11,7 +11,7 @@ from pathlib import Path
 
 from haop import __version__
 from haop.cluster import Cluster
-from haop.docker import engine
+from haop.docker import engine, images
 from haop.errors import NoPrimary, Refused
 from haop.follow import channel, stored
 from haop.follow.config import TABLE, link_of
@@ -102,6 +102,9 @@ def describe(cluster: Cluster) -> Offer:
         raise Refused("it would keep WAL without a limit while this machine is off", hint=hint)
     containers, link = cluster.runtime.containers(primary.name), link_of(project.spec)
     container = containers.inspect(primary.name) or {}
+    if not containers.has_image(container["Image"]):
+        hint = Hint("give its nodes the present image: haop upgrade", "upgrade")
+        raise Refused("a build or a pull has dropped the image that its nodes run", hint=hint)
     with engine.translate_errors("examine the image"):
         found = containers.client.inspect_image(container["Image"])  # type: ignore[no-untyped-call]
     layers, published = tuple(found["RootFS"]["Layers"]), tuple(found["RepoDigests"] or ())
@@ -111,7 +114,7 @@ def describe(cluster: Cluster) -> Offer:
         machine=platform.node(),
         stamp=stamp(project.root),
         architecture=engine.architecture(containers.client),
-        image=Image(name=container["Config"]["Image"], id=found["Id"], layers=layers, published=published),
+        image=Image(name=images.name_of(container["Config"]), id=found["Id"], layers=layers, published=published),
         system=primary.server.system_identifier,
         bytes=size,
         wal_limit=limit,

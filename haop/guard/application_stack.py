@@ -8,7 +8,7 @@ import logging
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import repeat
 from pathlib import Path, PurePosixPath
 
@@ -24,6 +24,7 @@ from haop.postgres import control, replication
 from haop.project import Project, guard_hold, locks
 from haop.project.audit import audited
 from haop.system import state_file
+from haop.system.tolerance import tolerated
 from haop.system.waiting import meanwhile, wait_until
 
 _LOG = logging.getLogger(__name__)
@@ -109,6 +110,8 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
         if not ((pause := guard_hold.paused(project)) and not pause.until):
             guard_hold.pause(project, None, guard_hold.STOPPED)
         state_file.replace(_record(project), at.isoformat())
+        with tolerated("after a prune, only haop up can start the nodes"):
+            cluster.runtime.keep_for_start()
         adopted_volume.count_stop(cluster)
         nodes, status = [node.name for node in spec.nodes], cluster.engine.observe()
         possible = [each.name for each in status.primaries] or [*filter(cluster.may_be_primary, nodes)]
@@ -147,7 +150,10 @@ def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:
 def _start(cluster: Cluster) -> None:
     """Once the endpoint runs again, start what was stopped with it, and connect the nodes to its project's networks."""
     project, runtime = cluster.project, cluster.runtime
-    if not (since := stopped_at(project)):
+    since = stopped_at(project)
+    if not since and runtime.is_kept():  # the record was lost with the home
+        since = datetime.fromtimestamp(0, UTC)
+    if not since:
         if project.spec.compose.networks and not guard_hold.reason(project):
             for node in project.spec.nodes:
                 runtime.reconnect(node.name)
@@ -157,6 +163,8 @@ def _start(cluster: Cluster) -> None:
     try:
         with _after_commands(project), audited(project, "guard start with stack"):
             adopted_volume.require_own_files(cluster)
+            for node in project.spec.nodes:
+                runtime.reconnect(node.name)  # its creation after a prune may have been interrupted
             services = [each for each in cluster.services().values() if not (each.supervises or each.is_guest)]
             for service in sorted(services, key=lambda each: not _is_primary(cluster, each.name)):
                 found = runtime.state(service.name)
@@ -164,6 +172,7 @@ def _start(cluster: Cluster) -> None:
                     continue
                 if _may_run(project, service.name):
                     runtime.start(service)
+            runtime.stop_keeping()
             forget(project)
     except HaopError as error:
         problem = f"the nodes were not started: {error.message}; {error.hint or 'in your folder: haop up'}"

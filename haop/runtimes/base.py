@@ -228,6 +228,18 @@ class Runtime(Protocol):
         """For the guard: note what it needs to create a service again if that is removed."""
         return
 
+    def is_kept(self) -> bool:
+        """Whether `keep_for_start` is in effect."""
+        return False
+
+    def stop_keeping(self) -> None:
+        """End `keep_for_start`."""
+        return
+
+    def keep_for_start(self) -> None:
+        """For the guard, before it stops all services: protect from a prune what they need to start again."""
+        return
+
     def needs_restart_for_secrets(self, service: Service) -> bool:
         """Whether a running sidecar has got secrets that it reads only at its start."""
         return False

@@ -1,6 +1,7 @@
 """What the guard starts with the application's stack."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -31,7 +32,7 @@ def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(
         project=project,
         services=lambda: {name: SimpleNamespace(name=name, supervises=False, is_guest=False) for name in names},
         may_be_primary=lambda name: name == "db1",
-        runtime=SimpleNamespace(state=lambda _: ServiceState(State.STOPPED), start=lambda each: started.add(each.name)),
+        runtime=Mock(state=lambda _: ServiceState(State.STOPPED), start=lambda each: started.add(each.name)),
     )
     monkeypatch.setattr(application_stack, "_runs_since", lambda *_: True)
     monkeypatch.setattr(adopted_volume, "require_own_files", lambda _: None)

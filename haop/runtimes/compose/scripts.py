@@ -55,15 +55,17 @@ def run_isolated(
         folders: the mounts with the script and the passwords, from source to target.
         writable: a mount that has the place of `data`, in place of a node's volume.
     """
-    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - the same
 
     assert service.image
     assert service.volume
+    own = containers.inspect(service.name) if node == service.name else None
     target = data.with_name(f"{data.name}.{RESTORED}") if node or writable else _TEMPORARY_DATA
     more = {"HAOP_PLACE": str(target), "HAOP_PASSWORD_FILE": "/run/secrets/superuser_password"}  # the node's
     return run_isolated(
         containers,
-        service.image,
+        images.nearest(containers, own) if own else service.image,
         ("sh", f"/etc/haop/{service.script}", *arguments),
         report,
         environment={**service.environment, **more},

@@ -28,7 +28,7 @@ def run(
     to: tuple[HostStack, str],
 ) -> Generator[bytes, None, None]:
     """Implements `Runtime.run_isolated` for a service on `stack`, and the node `to` with its host."""
-    from haop.docker import compose, helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker import compose, helpers, images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     (target, node), paths, image = to, layout(spec.postgres), str(service.image)
     data, (copy, secrets) = (
@@ -53,7 +53,7 @@ def run(
         receiver = (
             f"--volumes-from={found['Id']}",
             *shell,
-            found["Image"],
+            images.nearest(target.containers, found),
             "-c",
             f'mkdir -p "$0" && {_RECEIVE}',
             *place,
