@@ -13,10 +13,10 @@ from docker.errors import APIError, NotFound
 
 from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer, Override
 from haop.adoption.service_keys import READ_VARIABLES
-from haop.docker import listing, registry, temporary
+from haop.docker import listing, registry, selinux, temporary
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
-from haop.docker.volumes import exists, servers, users
+from haop.docker.volumes import exists, readers, servers, users, writers
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
 from haop.model.hint import Hint
@@ -24,6 +24,7 @@ from haop.postgres.connection import Login, query
 from haop.runtimes import work
 from haop.system.files import shipped
 from haop.system.progress import Work
+from haop.system.tolerance import tolerated
 from haop.system.waiting import NO_LIMIT_SECONDS, wait_for_call, wait_until
 
 _SERVICE, _STACK = "com.docker.compose.service", "com.docker.compose.project"
@@ -75,7 +76,7 @@ class OldContainerClient:
             c for c in of_service if folder and Path(c["Labels"].get(_FOLDER, "/")).resolve() == folder.resolve()
         ]
         found = listing.existing(self._client, in_folder or named or of_service)
-        found = found or users(self._client, reference, stopped=True)
+        found = found or writers(self._client, reference, stopped=True)
         if len(found) != 1:
             names = ", ".join(sorted(c["Names"][0].lstrip("/") for c in found))
             if found:
@@ -95,6 +96,7 @@ class OldContainerClient:
                 m["Destination"],
                 anonymous=bool(re.fullmatch("[0-9a-f]{64}", m.get("Name", ""))),
                 read_only=not m["RW"],
+                is_private="Z" in m.get("Mode", "").split(","),
             )
             for m in found["Mounts"]
             if m["Type"] in {"volume", "bind"}
@@ -104,6 +106,7 @@ class OldContainerClient:
         environment |= self._from_files(found["Id"], environment) if running else {}
         image = self._image(found["Image"]) or self._image(config["Image"])
         of_image = dict(_variables(image["Config"])) if image else {}
+        taken = AdoptedVolume.of(mounts, environment.get("PGDATA", ""), 15)
         return OldContainer(
             id=found["Id"],
             name=found["Name"].lstrip("/"),
@@ -136,7 +139,8 @@ class OldContainerClient:
             socket_users=self._socket_users(found["Id"], mounts),
             neighbours=_names(neighbours),
             backup_containers=_names(c for c in neighbours if _BACKUP.search(f"{c['Image']} {c['Command']}")),
-            volume_users=self._volume_users(found["Id"], mounts, environment.get("PGDATA", "")),
+            volume_users=_names(writers(self._client, taken.volume, besides=found["Id"])) if taken else (),
+            volume_readers=_names(readers(self._client, taken.volume)) if taken else (),
         )
 
     def _image(self, reference: str) -> dict[str, Any] | None:
@@ -169,13 +173,14 @@ class OldContainerClient:
                 raise Refused(f"a build or a pull has dropped the image that {old.name} runs", hint=hint)
             if "@" in name:
                 return old
-            if digest := registry.published_digest(self._client, name, identity):
-                return replace(old, image=f"{registry.tag_of(name)}@{digest}")
+            with tolerated(f"the nodes get the image {name} without a digest: its registry gave no answer"):
+                if digest := registry.published_digest(self._client, name, identity):
+                    return replace(old, image=f"{registry.tag_of(name)}@{digest}")
             with suppress(NotFound):
                 if self._client.inspect_image(name)["Id"] == self._client.inspect_image(identity)["Id"]:  # type: ignore[no-untyped-call]
                     return old
         hint = f"give the running image a tag: docker tag {identity[7:19]} NAME; then run the service with that tag"
-        raise Refused(f"{name} is now another image than the one that runs, which is in no registry", hint=hint)
+        raise Refused(f"{name} is now another image than the one that runs, which cannot be pulled", hint=hint)
 
     def query_server(self, old: OldContainer) -> OldServer:
         """Query the container's server.
@@ -308,9 +313,9 @@ class OldContainerClient:
         """Rename the data directory within its volume to the path that the cluster's nodes use.
 
         Raises:
-            HaopError: another container uses the volume, or the server was not shut down cleanly.
+            HaopError: another container can write to the volume, or the server was not shut down cleanly.
         """
-        foreign_users = [c for c in users(self._client, taken.volume) if IDENTITY not in c["Labels"]]
+        foreign_users = [c for c in writers(self._client, taken.volume) if IDENTITY not in c["Labels"]]
         if others := [c["Names"][0].lstrip("/") for c in foreign_users]:
             raise HaopError(
                 f"container {', '.join(others)} uses {taken.volume}",
@@ -343,6 +348,7 @@ class OldContainerClient:
     def _in_volume(self, script: str, image: str, taken: AdoptedVolume, more: Mapping[str, str]) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
         variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
+        selinux.share(self._client, image, taken.volume)
         helper = temporary.container(
             self._client,
             image,
@@ -428,10 +434,6 @@ class OldContainerClient:
                 with translate_errors(f"inspect the network {network}"):
                     listed |= {c["Id"]: c for c in self._client.containers(filters={"network": network})}
         return listing.running(self._client, (each for key, each in listed.items() if key != found["Id"]))
-
-    def _volume_users(self, own_id: str, mounts: Sequence[Mount], data: str) -> tuple[str, ...]:
-        taken = AdoptedVolume.of(mounts, data, 15) if data else None
-        return _names(users(self._client, taken.volume, besides=own_id)) if taken else ()
 
 
 @contextmanager

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Remark
+from haop.docker import selinux
 from haop.docker.containers import Containers
 from haop.docker.helpers import run_isolated
 from haop.errors import Refused
@@ -189,6 +190,7 @@ def _on_old(
     *,
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[RunningJob]:
+    selinux.share(containers.client, image, taken.volume)
     output = run_isolated(
         containers,
         image,

@@ -68,7 +68,7 @@ def _of_state(old: OldContainer) -> Iterator[Remark]:
         yield Remark(
             code="shared-volume",
             message=f"its volume is also in use by {', '.join(old.volume_users)}",
-            hint=f"docker stop {' '.join(old.volume_users)}",
+            hint=f"mount it read-only there (:ro), or: docker stop {' '.join(old.volume_users)}",
         )
 
 

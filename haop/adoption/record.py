@@ -28,6 +28,7 @@ class Mount:
     at: str
     anonymous: bool = False
     read_only: bool = False
+    is_private: bool = False  # `:Z`: SELinux lets only this container use it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +76,8 @@ class OldContainer:
     socket_users: Mapping[str, tuple[str, ...]] = field(repr=False, default_factory=dict)  # with their variables
     neighbours: tuple[str, ...] = ()  # running containers on its networks
     backup_containers: tuple[str, ...] = ()  # the neighbours that seem to make backups
-    volume_users: tuple[str, ...] = ()  # other running containers that use its volume
+    volume_users: tuple[str, ...] = ()  # other running containers that can write to its volume
+    volume_readers: tuple[str, ...] = ()  # containers that mount it read-only
 
     @property
     def login(self) -> str:

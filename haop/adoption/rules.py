@@ -10,6 +10,7 @@ from typing import Any
 
 from haop.adoption import surroundings
 from haop.adoption.record import (
+    NOTE,
     Account,
     AdoptedVolume,
     Adoption,
@@ -135,6 +136,7 @@ def decide(
             *(_service_remarks if choices.in_place else _address_remarks)(old, server, spec),
             *surroundings.remarks(old, server, spec.compose, taken, choices.service),
             *_container_remarks(old, spec),
+            *_reader_remarks(old, spec),
             *(_dump_remarks(old, server, dump, taken) if dump else ()),
             *_data_remarks(server, spec, dropped),
         ),
@@ -387,6 +389,22 @@ def _container_remarks(old: OldContainer, spec: ClusterSpec) -> Iterator[Remark]
             "cluster is down",
             hint="do not run these commands",
         )
+
+
+def _reader_remarks(old: OldContainer, spec: ClusterSpec) -> Iterator[Remark]:
+    """What the copies of a backup container are worth."""
+    if not old.volume_readers:
+        return
+    stop = f"docker compose stop {old.service}" if spec.application.stops_nodes else "haop down"
+    worth = f"a copy is complete only after {stop}; while db1 runs it may be corrupt, or lack commits"
+    if old.needs_dump:
+        worth = f"its copies get no more writes, because the data go into another volume; of that, {worth}"
+    yield Remark(
+        code="volume-readers",
+        message=f"{', '.join(old.volume_readers)} can read its volume: {worth}",
+        hint=f"copy all of {spec.application.volumes['db1']}, and do not mount it by volumes_from; "
+        f"{NOTE} in it says how to start a copy",
+    )
 
 
 def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken: AdoptedVolume) -> Iterator[Remark]:

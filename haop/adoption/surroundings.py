@@ -76,6 +76,12 @@ def remarks(
             message=f"the nodes do not get these mounts: {', '.join(left)}",
             hint="check whether archive_command or another setting needs them",
         )
+    if private := [m.at for m in _other_mounts(old, server, taken) if m.is_private and _is_carried(m, taken)]:
+        yield Remark(
+            code="private-mounts",
+            message=f"with SELinux the nodes cannot use these mounts, which have the option Z: {', '.join(private)}",
+            hint="if PostgreSQL needs them, first write z instead, and create the container again",
+        )
     if named:
         yield Remark(
             code="service-keys",

@@ -16,7 +16,7 @@ from docker.errors import APIError, DockerException, NotFound
 from haop.docker import kernel, listing, temporary
 from haop.docker.engine import connect, run_inside, stop_container, translate_errors, with_retries
 from haop.docker.files import ContainerFiles, VolumeCache, packed
-from haop.docker.volumes import exists, servers, users
+from haop.docker.volumes import exists, servers, writers
 from haop.errors import HaopError, Refused
 from haop.model.hint import only_up
 from haop.system.clock import SYSTEM_CLOCK, Clock
@@ -237,7 +237,7 @@ class Containers:
             self._kill(self.id(service))
 
     def kill_volume_users(self, service: str) -> None:
-        """Kill every container that mounts the service's volume, including its own.
+        """Kill every container that can write to the service's volume, including its own.
 
         Raises:
             HaopError: one of them is still running.
@@ -248,7 +248,7 @@ class Containers:
             if own := self.cached_id(service):
                 kernel.kill(own)
             for last in (False, False, True):
-                if not (running := users(self.client, volume)):
+                if not (running := writers(self.client, volume)):
                     break
                 if last:
                     names = ", ".join(container["Names"][0].lstrip("/") for container in running)
@@ -296,7 +296,7 @@ class Containers:
         """
         if not self.visible_to_kernel(peers) or not (own := self.cached_id(service)) or kernel.has_processes(own):
             return False
-        return not users(self.client, self._volume(service), besides=own)
+        return not writers(self.client, self._volume(service), besides=own)
 
     def visible_to_kernel(self, services: Sequence[str]) -> bool:
         """Whether container processes are visible to this kernel. One visible container proves it."""

@@ -1,9 +1,11 @@
 """Whether an image came from a registry, its references, and how another machine gets it."""
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 
 import docker
+from docker.auth import INDEX_NAME, resolve_repository_name
 from docker.utils import parse_repository_tag
 
 from haop.docker.compose import pull, send
@@ -12,6 +14,8 @@ from haop.docker.engine import podman_version, translate_errors
 from haop.errors import CommandFailed
 
 _DEFAULTS = ("docker.io/", "library/")  # Podman writes them, Docker does not
+_ABSENT = re.compile(r"manifest unknown|name unknown|sha256:\w+: not found")
+_DENIED = re.compile(r"pull access denied|access to the resource is denied")
 
 
 def tag_of(reference: str) -> str | None:
@@ -25,11 +29,14 @@ def tag_of(reference: str) -> str | None:
 
 
 def published_digest(client: docker.APIClient, name: str, image: str, engine: str | None = None) -> str | None:
-    """The digest of an image in the repository of `name`; None if it did not come from there, or that is unknown.
+    """The digest of an image in the repository of `name`; None if it did not come from there.
 
     The containerd store and Podman also give a digest to an image that was built here. Then only the registry can
     tell; a pull by digest transfers nothing, and cannot get a stranger's image of that name. `engine` is the address
     of the client's engine, if that is not the default one.
+
+    Raises:
+        CommandFailed: only the registry can tell, and it has not.
     """
     repository = parse_repository_tag(name.partition("@")[0])[0]
     with translate_errors(f"inspect the image {name}"):
@@ -40,9 +47,19 @@ def published_digest(client: docker.APIClient, name: str, image: str, engine: st
     if (digest := next(own, None)) and not is_certain:
         try:
             pull(f"{repository}@{digest}", engine, lambda _: None)
-        except CommandFailed:
-            return None
+        except CommandFailed as error:
+            if _is_absent(repository, error.reason):
+                return None
+            raise
     return digest
+
+
+def pullable_digest(client: docker.APIClient, name: str, image: str, engine: str | None = None) -> str | None:
+    """The `published_digest`, or None if that is unknown: for a caller that can send the image instead."""
+    try:
+        return published_digest(client, name, image, engine)
+    except CommandFailed:
+        return None
 
 
 def transfer(
@@ -60,6 +77,13 @@ def transfer(
                 target.tag(published, name)
             return
     send(name, source.address, target.address, report)
+
+
+def _is_absent(repository: str, output: str) -> bool:
+    """A name without a registry, as of a local build, means Docker Hub. That denies access to what does not exist."""
+    is_default = resolve_repository_name(repository)[0] == INDEX_NAME
+    is_local = repository.startswith("localhost/")  # Podman's name for a build
+    return bool(is_local or _ABSENT.search(output) or (is_default and _DENIED.search(output)))
 
 
 def _short(repository: str) -> str:

@@ -3,7 +3,7 @@
 Adopted volumes are identified by their name or path in `haop.toml`: labels cannot be added to an existing volume.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path, PurePosixPath
@@ -20,20 +20,44 @@ from haop.model.hint import Hint
 INTERNAL = "io.haop.internal"  # the label of a container that haop adds and removes by itself
 
 
-def users(
-    client: docker.APIClient, volume: str, *, stopped: bool = False, besides: str | None = None
-) -> list[dict[str, Any]]:
-    """The running containers that mount a volume or a folder of this machine; with `stopped`, all containers.
+def users(client: docker.APIClient, volume: str, *, besides: str | None = None) -> list[dict[str, Any]]:
+    """The running containers that mount a volume or a folder of this machine.
 
     This includes containers that mount the volume's folder, or one below it, by its path; but not the guard, nor
     the container with the ID `besides`.
     """
+    return _with_mount(client, volume, _mounts_volume, stopped=False, besides=besides)
+
+
+def writers(
+    client: docker.APIClient, volume: str, *, stopped: bool = False, besides: str | None = None
+) -> list[dict[str, Any]]:
+    """The `users` that can write there; with `stopped`, also those that do not run.
+
+    No server runs on a read-only mount, so only these are ever in the way.
+    """
+    return _with_mount(client, volume, _may_write, stopped=stopped, besides=besides)
+
+
+def readers(client: docker.APIClient, volume: str) -> list[dict[str, Any]]:
+    """The containers that mount it read-only, or a folder above it. A backup job is stopped most of the time."""
+    return _with_mount(client, volume, _only_reads, stopped=True, besides=None)
+
+
+def _with_mount(
+    client: docker.APIClient,
+    volume: str,
+    matches: Callable[[Mapping[str, Any], str, str], bool],
+    *,
+    stopped: bool,
+    besides: str | None,
+) -> list[dict[str, Any]]:
     with translate_errors(f"list the containers that use {volume}"):
         listed: list[dict[str, Any]] = client.containers(all=stopped)
     mounts = (mount for container in listed for mount in container["Mounts"] if mount.get("Name") == volume)
     folder = next((mount["Source"] for mount in mounts if mount.get("Source")), None) or _folder(client, volume)
     others = (c for c in listed if INTERNAL not in c["Labels"] and c["Id"] != besides)
-    found = [c for c in others if any(_mounts_volume(mount, volume, folder) for mount in c["Mounts"])]
+    found = [c for c in others if any(matches(mount, volume, folder) for mount in c["Mounts"])]
     return listing.existing(client, found) if stopped else listing.running(client, found)
 
 
@@ -51,9 +75,18 @@ def _mounts_volume(mount: Mapping[str, Any], volume: str, folder: str) -> bool:
     return volume == mount.get("Name") or (folder.startswith("/") and source.is_relative_to(folder))
 
 
+def _may_write(mount: Mapping[str, Any], volume: str, folder: str) -> bool:
+    return mount.get("RW") is not False and _mounts_volume(mount, volume, folder)
+
+
+def _only_reads(mount: Mapping[str, Any], volume: str, folder: str) -> bool:
+    is_above = bool(mount.get("Source")) and PurePosixPath(folder).is_relative_to(mount["Source"])
+    return mount.get("RW") is False and (is_above or _mounts_volume(mount, volume, folder))
+
+
 def servers(client: docker.APIClient, volume: str) -> list[dict[str, Any]]:
     """The containers that run PostgreSQL on a volume; a backup that only reads it does not count."""
-    return [container for container in users(client, volume) if _runs_postgres(client, container["Id"])]
+    return [container for container in writers(client, volume) if _runs_postgres(client, container["Id"])]
 
 
 def _runs_postgres(client: docker.APIClient, container: str) -> bool:
@@ -89,7 +122,7 @@ def hint_without_volume(node: str) -> str:
 
 
 def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
-    """Refuse an adopted volume that is missing, or that a container outside the cluster uses.
+    """Refuse an adopted volume that is missing, or that a container outside the cluster can write to.
 
     Raises:
         Refused: with the reason.
@@ -99,7 +132,7 @@ def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
             f"the adopted volume {volume} of {node} is missing, and haop does not create it again",
             hint=hint_without_volume(node),
         )
-    others = [c["Names"][0].lstrip("/") for c in users(client, volume) if "io.haop.id" not in c["Labels"]]
+    others = [c["Names"][0].lstrip("/") for c in writers(client, volume) if "io.haop.id" not in c["Labels"]]
     if others:
         raise Refused(
             f"the container {others[0]} uses {volume}, the volume of {node}",

@@ -51,5 +51,5 @@ def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
                 raise Refused(f"{host.name} has the architecture {theirs}, but the data are of {ours}", hint=hint)
             if theirs == ours and not there.has_image(image):
                 with progress.step(f"give {host.name} the image {image}") as report:
-                    is_published = "@" in image or registry.published_digest(here.client, image, image)
+                    is_published = "@" in image or registry.pullable_digest(here.client, image, image)
                     registry.transfer(image, image if is_published else None, here, there, report)

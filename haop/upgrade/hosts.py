@@ -34,7 +34,7 @@ def source(cluster: Cluster, primary: str, name: str) -> Containers:
     hosts = [cluster.runtime.containers(node) for node in nodes]
     having = [each for each in hosts if each.has_image(name)]
     if published := next(
-        (each for each in having if registry.published_digest(each.client, name, name, each.address)), None
+        (each for each in having if registry.pullable_digest(each.client, name, name, each.address)), None
     ):
         return published
     here = Containers(cluster.project.spec.name, None)
@@ -78,7 +78,7 @@ def _give(image: Image, origin: Containers, host: str, there: Containers, progre
     hint = "push the image to a registry that all hosts reach, and name it: haop upgrade --image IMAGE"
     if not there.has_image(image.own_name):
         with progress.step(f"give {host} the image {image.name}") as report:
-            digest = registry.published_digest(origin.client, image.name, image.id, origin.address)
+            digest = registry.pullable_digest(origin.client, image.name, image.id, origin.address)
             published = digest and f"{image.name}@{digest}"  # a pull of the tag alone would move it
             try:
                 registry.transfer(image.own_name, published, origin, there, report)

@@ -47,9 +47,12 @@ def newest(containers: "Containers", name: str, progress: Progress, *, may_pull:
     before = containers.image_id(name)
     if before and (not may_pull or "sha256:" in name):
         return Image(name, before)
-    # A registry may have a stranger's image of that name.
-    if before and not published_digest(containers.client, name, before, containers.address):
-        return Image(name, before, remark=f"the image {name} came from no registry that answers, so it was not pulled")
+    try:
+        # A registry may have a stranger's image of that name.
+        if before and not published_digest(containers.client, name, before, containers.address):
+            return Image(name, before, remark=f"the image {name} came from no registry, so it was not pulled")
+    except CommandFailed as error:
+        return _not_pulled(name, before, error)
     return _pulled(containers, name, progress)
 
 
@@ -96,14 +99,17 @@ def _pulled(
             pull(name, containers.address, report)
             then(name)
     except CommandFailed as error:
-        reason, hint = error.reason, f"try it: docker pull {name}"
-        failure = Refused(f"cannot pull the image {name}: {reason}", hint=hint)
-        if not before:
-            raise failure from error
-        return Image(name, before, remark=failure.message, failure=failure)
+        return _not_pulled(name, before, error)
     finally:
         pulled = containers.image_id(name)
         if before and pulled != before:
             containers.tag(before, name)
     assert pulled, "the pull has succeeded"
     return Image(name, pulled, is_tagged=before in {None, pulled})
+
+
+def _not_pulled(name: str, before: str | None, error: CommandFailed) -> Image:
+    failure = Refused(f"cannot pull the image {name}: {error.reason}", hint=f"try it: docker pull {name}")
+    if not before:
+        raise failure from error
+    return Image(name, before, remark=failure.message, failure=failure)

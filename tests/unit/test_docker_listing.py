@@ -1,13 +1,13 @@
 """Docker's list still shows a container that has just been stopped or removed."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 from docker.errors import NotFound
 
 from haop.adoption.container import OldContainerClient
-from haop.docker import volumes
+from haop.docker import selinux, volumes
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.runtimes.compose import preflight
@@ -73,3 +73,28 @@ def test_proof_of_death_does_not_wait_for_an_inspection_of_the_dead_container():
     containers.adopted, containers.visible_to_kernel = {"db": "shop_db1"}, lambda _: True
     assert containers.is_confirmed_dead("db", ())
     client.inspect_container.assert_not_called()
+
+
+@pytest.mark.parametrize("source", ["/volumes/shop_db1", "/volumes/shop_db1/haop", "/volumes"])
+def test_container_that_only_reads_the_data_is_neither_refused_nor_killed(source):
+    client = engine(backup="running")
+    client.inspect_volume.return_value = {"Mountpoint": "/volumes/shop_db1"}
+    client.containers()[0]["Mounts"] = [{"Source": source, "RW": False}]
+    for check in ("adopt", "volume", "fence"):
+        READERS[check](client)
+    client.kill.assert_not_called()
+    assert [each["Id"] for each in volumes.readers(client, "shop_db1")] == ["backup"]
+
+
+@pytest.mark.parametrize(
+    ("option", "volume", "binds"),
+    [
+        ("name=selinux", "data", [["data:/volume:ro,z"]]),
+        ("name=selinux", "/missing", []),
+        ("name=apparmor", "data", []),
+    ],
+)
+def test_data_are_relabelled_only_with_selinux(option, volume, binds):
+    client = MagicMock(info=lambda: {"SecurityOptions": [option]})
+    selinux.share(client, "postgres:17", volume)
+    assert [call.kwargs["binds"] for call in client.create_host_config.call_args_list] == binds

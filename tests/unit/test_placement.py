@@ -17,6 +17,10 @@ USUAL = {"KernelVersion": platform.release(), "DockerRootDir": "/var/lib/docker"
     ("facts", "reason"),
     [
         ({"SecurityOptions": ["name=seccomp,profile=default"]}, None),
+        ({"OperatingSystem": "Ubuntu 24.04.1 LTS"}, None),
+        ({"OperatingSystem": "Docker Desktop"}, "Docker runs in a virtual machine"),
+        ({"OperatingSystem": "Docker Desktop (containerized)"}, "Docker runs in a virtual machine"),
+        ({"OperatingSystem": "Rancher Desktop WSL Distribution"}, "Docker runs in a virtual machine"),
         ({"KernelVersion": "6.10.14-linuxkit"}, "Docker runs in a virtual machine"),
         ({"SecurityOptions": ["name=seccomp,profile=builtin", "name=rootless"]}, "Docker runs in a user namespace"),
         (

@@ -39,8 +39,10 @@ def examine(project: Project) -> Placement:
 def obstacle(facts: Mapping[str, Any]) -> str | None:
     """Why containers cannot share a folder and locks with haop's commands, by what `docker info` says."""
     options = {option.partition(",")[0] for option in facts.get("SecurityOptions") or ()}
+    # All distributions of WSL 2 have one kernel, but each has its own files and processes.
+    is_desktop = str(facts.get("OperatingSystem")).startswith(("Docker Desktop", "Rancher Desktop"))
     reasons = {
-        "Docker runs in a virtual machine": facts.get("KernelVersion") != platform.release(),
+        "Docker runs in a virtual machine": is_desktop or facts.get("KernelVersion") != platform.release(),
         "Docker runs in a user namespace": bool(options & {"name=rootless", "name=userns"}),
         "Docker is a snap, which cannot write to /var/lib": str(facts.get("DockerRootDir")).startswith("/var/snap/"),
         "the engine is Podman": any("Podman" in each.get("Name", "") for each in facts["Components"]),
