@@ -55,6 +55,7 @@ class Network:
             run(("ip", "link", "set", self.name, "up"))
             yield
         finally:
+            self.unplug("here")  # the kernel would delete it only later, and the next network has the same name
             run(("ip", "netns", "del", self.name))
 
 
