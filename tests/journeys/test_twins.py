@@ -1,0 +1,80 @@
+"""The generator of twins has what the references and the manual have. No server runs here."""
+
+import inspect
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.compose.stacks import docker
+from tests.conftest import require_bindir, require_compose
+from tests.journeys.twins import actions, histories, routines, stack
+from tests.journeys.twins.differences import Difference
+from tests.tiers.versions import NEWEST
+
+ROUTINES = inspect.getsource(routines)
+SCRIPTS = "\n".join((ROUTINES, *(action for action in actions.ACTIONS.values() if isinstance(action, str))))
+
+
+def listed_commands(*command):
+    return set(re.findall(r"(?m)^  ([a-z]+)  ", docker(*command, "--help")))
+
+
+def test_each_subcommand_of_compose_is_a_step_or_left_out_for_a_reason():
+    require_compose()
+    used = set(re.findall(r"compose (\w+)", SCRIPTS))
+    assert listed_commands("compose") - used == set(actions.SUBCOMMANDS_LEFT_OUT)
+
+
+def test_each_prune_is_a_step():
+    require_compose()
+    prunes = {command for command in listed_commands() if "prune" in listed_commands(command)}
+    assert prunes == set(re.findall(r"docker (\w+) prune", SCRIPTS))
+
+
+def test_each_program_of_postgresql_is_a_step_or_left_out_for_a_reason():
+    programs = {path.name for path in require_bindir(NEWEST).iterdir()}
+    left_out = set(" ".join(actions.PROGRAMS_LEFT_OUT.values()).split())
+    assert programs - set(re.findall(r"\bdb (\w+)", SCRIPTS)) == left_out & programs
+
+
+@pytest.mark.quick
+def test_differences_are_the_table_of_the_manual():
+    page = (Path(__file__).parents[2] / "docs/adopt.md").read_text()
+    section = page.partition("## Your routines")[2].partition("\n#")[0]
+    _, *rows = re.findall(r"(?m)^\| (.+) \| (.+) \|$", section)
+    table = [(routine, *re.findall(r"`haop ([^`]+)`", then)) for routine, then in rows]
+    assert table == [difference.value for difference in Difference]
+
+
+@pytest.mark.quick
+def test_each_difference_is_met_by_a_routine():
+    assert set(re.findall(r"Difference\.(\w+)", ROUTINES)) == set(Difference.__members__)
+
+
+@pytest.mark.quick
+def test_eight_consecutive_seeds_have_every_value_of_the_stack():
+    for first in range(40):
+        stacks = [stack.drawn(seed) for seed in range(first, first + 8)]
+        for name, values in stack.DIMENSIONS.items():
+            assert {getattr(each, name) for each in stacks} == set(values)
+
+
+@pytest.mark.quick
+def test_every_action_is_drawn():
+    drawn = {name for history in histories.named("1-100") for step in history.steps for name in step}
+    assert sorted(drawn) == sorted(name for table in actions.TABLES for name in table)
+
+
+@pytest.mark.quick
+def test_seed_and_name_repeat_a_history_of_ten_steps():
+    history = histories.drawn(7)
+    assert len(history.steps) == 10
+    assert histories.named(f"7 {history}") == [history, history]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("choice", ["engine=new", "down+upp"])
+def test_misspelt_choice_is_refused(choice):
+    with pytest.raises(ValueError, match="neither"):
+        histories.named(f"1:{choice}")

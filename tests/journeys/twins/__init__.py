@@ -1,0 +1,1 @@
+"""A generator of histories for two copies of a stack, one plain and one adopted."""

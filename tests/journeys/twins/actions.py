@@ -1,0 +1,194 @@
+"""What an owner does to a stack. test_twins.py compares these tables with the references of the programs.
+
+An action is a script for `Twin.run`, or a function of a twin. It must succeed on both twins.
+"""
+
+from tests.journeys.twins import routines
+from tests.journeys.twins.routines import UP
+from tests.journeys.twins.stack import COMPOSE_FILE
+
+_ROWS = "-XAtc 'SELECT note FROM orders ORDER BY id'"
+
+# They leave the stack running, and print the same on both twins.
+QUERIES = {
+    "config": "compose config --quiet; compose config --services | sort",
+    "ps": "compose ps --all --format '{{.Service}} {{.State}}'",
+    "ls": "compose ls --quiet | grep -x $project",
+    "port": "compose port db 5432",
+    "cp": "compose cp start.sh db:/tmp/copied; compose cp db:/tmp/copied ~/copied; cat ~/copied",
+    "run": f"compose run --rm -T --env PGPASSWORD=$password db psql -h db -U $role -d $database {_ROWS}",
+    "run-app": f"compose run --rm -T --no-deps --env PGPASSWORD=$password app psql {_ROWS}",
+    "run-entrypoint": "compose run --rm -T --entrypoint postgres db --version",
+    "exec-user": f"compose exec -T --user postgres db psql -U $role -d $database {_ROWS}",
+    "exec-shell": """db sh -c 'psql -U "${POSTGRES_USER:-postgres}" -d postgres -Atc "SELECT current_user"'""",
+    "published-port": f"""docker run --rm --network host --env PGPASSWORD=$password application:1 \
+        psql -h 127.0.0.1 -U $role -d $database {_ROWS}""",
+    "psql": f"db psql -U $role $database {_ROWS}",
+    "pg_isready": "db pg_isready --quiet; db pg_isready --quiet -h localhost -U $role",
+    "pg_config": "db pg_config --version",
+    "pg_dump": "db pg_dump -U $role --schema-only $database | grep -v 'restrict '",
+    "pg_restore": f"""
+        db pg_dump -U $role --format custom $database > ~/dump
+        db createdb -U $role restored
+        db pg_restore -U $role --dbname restored --exit-on-error < ~/dump
+        db psql -U $role restored {_ROWS}
+        db dropdb -U $role restored""",
+    "pg_dumpall": routines.dump_all_and_reload,
+    "createuser": """
+        db createuser -U $superuser reader
+        db psql -U reader -d $database -Atc 'SELECT current_user'
+        db dropuser -U $superuser reader""",
+}
+
+# They leave the stack running.
+COMMANDS = {
+    "logs": "compose logs --timestamps --tail 5 db | grep db",
+    "top": "compose top db",
+    "stats": "compose stats --no-stream db",
+    "images": "compose images",
+    "volumes": "compose volumes",
+    "events": "compose events --since 1m --until 0s",
+    "export": "compose export db | wc --bytes",
+    "commit": "compose commit db snapshot; docker rmi snapshot",
+    "dry-run": "compose --dry-run down --volumes",
+    "clusterdb": "db clusterdb -U $role $database",
+    "reindexdb": "db reindexdb -U $role --table orders $database",
+    "vacuumdb": "db vacuumdb -U $superuser --all --analyze",
+    "vacuumlo": "db vacuumlo -U $role $database",
+    "oid2name": "db oid2name -U $role",
+    "pgbench": """
+        db pgbench -U $role --initialize $database
+        db pgbench -U $role --transactions 20 $database
+        db pgbench -U $role --initialize --init-steps d $database""",
+    "pg_amcheck": """
+        db pg_amcheck -U $superuser --install-missing --table orders $database
+        db psql -U $superuser -d $database -c 'DROP EXTENSION amcheck'""",
+    "pg_basebackup": """
+        db pg_basebackup -U $superuser --checkpoint fast --no-sync --pgdata /tmp/base
+        db pg_verifybackup /tmp/base
+        db rm -r /tmp/base""",
+    "pg_receivewal": """
+        db pg_receivewal -U $superuser --slot archive --create-slot
+        db pg_receivewal -U $superuser --slot archive --drop-slot""",
+    "pg_recvlogical": """
+        db pg_recvlogical -U $superuser -d $database --slot changes --plugin pgoutput --create-slot
+        db pg_recvlogical -U $superuser -d $database --slot changes --drop-slot""",
+    "pg_ctl": routines.reload_settings,
+}
+
+# They interrupt the stack, and start it again.
+ROUTINES = {
+    "restart": "compose restart",
+    "restart-db": "compose restart --no-deps --timeout 1 db",
+    "pause": "compose pause; compose unpause",
+    "kill-hup": f"compose kill --signal HUP db; sql 'SELECT 1'; compose stop; {UP}",
+    "up-attached": """
+        compose stop
+        $compose up --abort-on-container-exit &
+        until sql 'SELECT 1'; do kill -0 $!; sleep 0.5; done
+        compose stop app
+        wait
+        compose start""",
+    "new-password": routines.new_password,
+    "new-file": f"sed -i 's/RELEASE: r/&1/' {COMPOSE_FILE}; {UP}",
+    "new-build": f"if [ -d image ]; then echo next >> image/release; fi; {UP} --build",
+    "new-image": routines.new_image,
+    "reload-dump": routines.dump_and_reload,
+    "cold-copy": routines.cold_copy_and_its_restore,
+    "down-volumes": routines.down_with_volumes,
+    "haop-down": routines.stop_cluster,
+    "stop-all": routines.stop_all_containers,
+    "git-commit": f"git add --all; git commit --allow-empty --message Save; {UP}",
+    "git-checkout": routines.git_checkout,
+    "git-clean": routines.git_clean,
+    "git-clean-ignored": routines.git_clean_ignored,
+    "rename": routines.rename,
+    "second-project": routines.second_project,
+    "folder-from-copy": f"""
+        compose down
+        tar --create --file ~/folder.tar --exclude ./pg .
+        find . -mindepth 1 -maxdepth 1 ! -name pg -exec rm -r {{}} +
+        tar --extract --file ~/folder.tar
+        {UP}""",
+}
+
+STOPS = {
+    "stop": "compose stop",
+    "stop-db": "compose stop db",
+    "stop-at-once": "compose stop --timeout 0",
+    "kill": "compose kill",
+    "create": "compose down; compose create",
+}
+REMOVALS = {
+    "down": "compose down",
+    "down-orphans": "compose down --remove-orphans --timeout 1",
+    "down-local-images": "compose down --rmi local",
+    "down-all-images": "compose down --rmi all",
+    "rm": "compose rm --stop --force --volumes",
+    "scale": "compose scale app=0 db=0",
+}
+
+# The next three tables work on a stack that runs, and on one that does not.
+PRUNES = {
+    "system-prune": "docker system prune --force",
+    "system-prune-all": "docker system prune --force --all",
+    "container-prune": "docker container prune --force",
+    "network-prune": "docker network prune --force",
+    "image-prune-all": "docker image prune --force --all",
+    "builder-prune": "docker builder prune --force --all",
+}
+IMAGES = {
+    "pull": "compose pull",
+    "build": "compose build",
+    "build-anew": "compose build --pull --no-cache",
+}
+BOOTS = {
+    "reboot": routines.reboot,
+    "power-cut": routines.power_cut,
+    "reboot-without-home": routines.reboot_without_home,
+    "power-cut-without-home": routines.power_cut_without_home,
+}
+
+# They would delete the named volume of a plain stack that does not run.
+VOLUME_PRUNES = {
+    "volume-prune": """
+        if [[ $(docker version --format '{{.Server.APIVersion}}') > 1.41 ]]; then set -- --all; fi
+        docker volume prune --force "$@" """,
+    "system-prune-volumes": "docker system prune --force --all --volumes",
+}
+CRASHES = {"crash-server": routines.crash_server, "crash-service": routines.crash_service}
+
+# They need the containers and their network.
+STARTS = {"start": "compose start", "start-by-restart": "compose restart"}
+UPS = {
+    "up": "./start.sh",
+    "up-wait": "compose up --wait; if [ $health_check = yes ]; then sql 'SELECT 1'; fi",
+    "up-app": f"{UP} app",
+    "up-build": f"{UP} --build",
+    "up-pull": f"{UP} --pull always",
+    "up-orphans": f"{UP} --remove-orphans",
+    "up-no-recreate": f"{UP} --no-recreate",
+    "up-recreate": f"{UP} --force-recreate",
+    "up-renew": f"{UP} --always-recreate-deps --renew-anon-volumes",
+    "up-from-elsewhere": """
+        folder=$PWD; cd /
+        ${compose/-f /-f $folder/} --project-directory $folder --env-file $folder/.env --profile '*' up --detach""",
+}
+
+TABLES = (QUERIES, COMMANDS, ROUTINES, STOPS, REMOVALS, PRUNES, IMAGES, BOOTS, VOLUME_PRUNES, CRASHES, STARTS, UPS)
+ACTIONS = {name: action for table in TABLES for name, action in table.items()}
+
+SUBCOMMANDS_LEFT_OUT = {
+    "attach": "shows what `logs` shows, and passes on the signals that `kill` sends",
+    "bridge": "converts the files for Kubernetes, with images from the internet",
+    "publish": "uploads the files, and touches no container",
+    "push": "uploads images, and touches no container",
+    "version": "does not read the project",
+    "wait": "only waits for the exit that `up-attached` waits for",
+    "watch": "needs a `develop` section, and then does what `cp`, `restart` and `new-build` do",
+}
+PROGRAMS_LEFT_OUT = {
+    "connects to no server": "ecpg pg_archivecleanup pg_combinebackup pg_test_fsync pg_test_timing",
+    "needs the data directory, as `pg_ctl` does": """initdb pg_checksums pg_controldata pg_createsubscriber pg_resetwal
+        pg_rewind pg_upgrade pg_waldump pg_walsummary postgres""",
+}

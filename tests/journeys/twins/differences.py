@@ -1,0 +1,21 @@
+"""Where an adopted stack differs on purpose. Only these allow a command of haop, or another result."""
+
+from enum import Enum
+
+
+class Difference(Enum):
+    """The rows of "Your routines" in docs/adopt.md: the first cell, and the commands of haop in the second."""
+
+    CLUSTER_STOPPED = ("run `haop down`, or stop haop's own containers", "up")
+    VOLUMES_REMOVED = ("run `docker compose down --volumes`", "adopt --afresh")
+    LINES_LOST = ("lose haop's lines, as by `git clean` or `git checkout`", "adopt db")
+    IMAGE_CHANGED = ("change the service's image", "upgrade")
+    ALL_RELOADED = ("load a dump of `pg_dumpall --clean`",)
+    RENAMED = ("rename the folder", "up")
+    SECOND_PROJECT = ("start the files as a second project, from a copy or with `-p`",)
+    VOLUME_COPIED = ("[copy the volume](#copies-of-the-volume) without `stop_with_stack`", "down", "up")
+    COPY_PUT_BACK = ("put a copy of the volume back", "adopt --use-files")
+    DATA_DIRECTORY = ("use the data directory in `db`, as `pg_ctl` does",)
+
+    def __init__(self, routine: str, *commands: str) -> None:
+        self.routine, self.commands = routine, commands

@@ -1,0 +1,83 @@
+"""Draws a history from a seed, or reads it from its name."""
+
+import random
+from dataclasses import dataclass, replace
+
+from tests.journeys.twins import actions, stack
+from tests.journeys.twins.stack import DIMENSIONS, Stack
+
+# Names of actions. The plain twin works after the last one, so there is something to compare after every step.
+Step = tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class History:
+    seed: int
+    stack: Stack
+    steps: tuple[Step, ...]
+
+    def __str__(self) -> str:
+        """The name that repeats it, even after the tables have changed."""
+        return f"{self.seed}:{self.stack}," + ",".join("+".join(step) for step in self.steps)
+
+
+def drawn(seed: int) -> History:
+    """Ten steps."""
+    chance, chosen = random.Random(seed), stack.drawn(seed)
+    steps = [
+        *(_outage(chance, chosen) for _ in range(3)),
+        *((name,) for name in chance.sample([*actions.ROUTINES], 3)),
+        tuple(chance.sample([*actions.QUERIES, *actions.COMMANDS], 6)),
+        (chance.choice([*actions.PRUNES, *actions.VOLUME_PRUNES, *actions.IMAGES]), chance.choice([*actions.UPS])),
+        (chance.choice([*actions.BOOTS]),),
+        (chance.choice([*actions.CRASHES]),),
+    ]
+    chance.shuffle(steps)
+    return History(seed, chosen, tuple(steps))
+
+
+def _outage(chance: random.Random, chosen: Stack) -> Step:
+    """The stack stops, up to two things happen, and it starts."""
+    stop = chance.choice([*actions.STOPS, *actions.REMOVALS])
+    prunes = [*actions.PRUNES]
+    if chosen.data == "bind":
+        prunes += actions.VOLUME_PRUNES
+    meanwhile = chance.sample([*prunes, *actions.IMAGES, *actions.BOOTS], chance.choice((0, 1, 1, 2)))
+    has_containers = stop not in actions.REMOVALS
+    if has_containers and "network-prune" in meanwhile:
+        starts = ["up-recreate"]  # a plain container, too, knows its network by an id that is gone
+    elif has_containers and set(meanwhile).isdisjoint(prunes):
+        starts = [*chance.choice((actions.STARTS, actions.UPS))]
+    else:
+        starts = [*actions.UPS]
+    return (stop, *meanwhile, chance.choice(starts))
+
+
+def named(text: str) -> list[History]:
+    """Histories by seeds or ranges of seeds. After a colon come values of the stack, and steps to take instead.
+
+    >>> [history.seed for history in named("3 7-9")]
+    [3, 7, 8, 9]
+    >>> (history,) = named("3:engine=old,down+system-prune+up,reboot")
+    >>> history.stack.engine, history.steps
+    ('old', (('down', 'system-prune', 'up'), ('reboot',)))
+    """
+    found = []
+    for name in text.split():
+        seeds, _, choices = name.partition(":")
+        first, _, last = seeds.partition("-")
+        found += [_with(drawn(seed), choices) for seed in range(int(first), int(last or first) + 1)]
+    return found
+
+
+def _with(history: History, choices: str) -> History:
+    values, steps = {}, []
+    for choice in filter(None, choices.split(",")):
+        dimension, _, value = choice.partition("=")
+        if value in DIMENSIONS.get(dimension, ()):
+            values[dimension] = value
+        elif set(step := choice.split("+")) <= actions.ACTIONS.keys():
+            steps.append(tuple(step))
+        else:
+            raise ValueError(f"{choice} is neither a value of stack.py nor a step of actions.py")
+    return History(history.seed, replace(history.stack, **values), tuple(steps) or history.steps)
