@@ -47,6 +47,11 @@ def default_name(project: ComposeProject) -> str:
     return str(configuration(replace(project, name=""))["name"])
 
 
+def build(project: ComposeProject, name: str) -> None:
+    """Build the image of a service; its container stays."""
+    _compose(project, "build", name)
+
+
 def create(project: ComposeProject, name: str) -> None:
     """Replace the container of a service, if its configuration has changed; do not start it."""
     _compose(project, "up", "--no-start", "--no-deps", name)

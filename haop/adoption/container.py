@@ -11,11 +11,12 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
-from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer, Override
+from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer, Override, Record
 from haop.adoption.service_keys import READ_VARIABLES
 from haop.docker import listing, registry, selinux, temporary
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
+from haop.docker.files import packed
 from haop.docker.volumes import exists, readers, servers, users, writers
 from haop.errors import HaopError, Refused
 from haop.model import settings as session
@@ -331,21 +332,27 @@ class OldContainerClient:
         if names := _names(servers(self._client, taken.volume)):
             raise HaopError(f"container {', '.join(names)} runs PostgreSQL on {taken.volume}")
 
-    def move_back(self, image: str, taken: AdoptedVolume, slots: Sequence[str]) -> None:
+    def move_back(self, image: str, state: Record, slots: Sequence[str], settings: str = "") -> None:
         """Restore the former path and settings of a stopped primary's data directory, and drop these slots.
+
+        One that an upgrade or a dump has made has no former settings, and gets `settings`.
 
         Raises:
             Refused: the volume has no data directory of a primary that was shut down cleanly.
             HaopError: the move failed; it can be retried.
         """
-        code, output = self._in_volume(_MOVE_BACK, image, taken, {"SLOTS": " ".join(slots)})
+        taken = state.returned
+        variables = {"SLOTS": " ".join(slots), "ADOPTED_BEFORE": state.taken.before, "ADOPTED_AFTER": state.taken.after}
+        code, output = self._in_volume(_MOVE_BACK, image, taken, variables, settings)
         if code:
             kind = Refused if code in {3, 4} else HaopError
             raise kind(
                 f"cannot give back {taken.volume}: {output}", hint=Hint("run it again: haop adopt --undo", "adopt")
             )
 
-    def _in_volume(self, script: str, image: str, taken: AdoptedVolume, more: Mapping[str, str]) -> tuple[int, str]:
+    def _in_volume(
+        self, script: str, image: str, taken: AdoptedVolume, more: Mapping[str, str], settings: str = ""
+    ) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
         variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
         selinux.share(self._client, image, taken.volume)
@@ -359,6 +366,8 @@ class OldContainerClient:
             environment=variables,
         )
         with translate_errors(f"move the data in {taken.volume}"), helper as created:
+            if settings:  # not in a variable: they may be secret
+                self._client.put_archive(created, "/", packed({PurePosixPath("settings.conf"): settings}))
             code, output = temporary.run(self._client, created, _STOP_SECONDS)
         return code, " / ".join(output.splitlines()[-3:])
 

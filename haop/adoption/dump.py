@@ -75,7 +75,7 @@ def target(
 
 def rejected_settings(containers: Containers, chosen: Target, settings: Mapping[str, str]) -> list[str]:
     """The settings whose name or value the new version does not know."""
-    file = PurePosixPath("/tmp/all.conf"), _lines(settings)  # noqa: S108 - in a temporary container
+    file = PurePosixPath("/tmp/all.conf"), settings_text(settings)  # noqa: S108 - in a temporary container
     _, output = containers.run_once(chosen.image or f"postgres:{chosen.postgres}", ["sh", "-c", _REJECTED], file) or (
         0,
         "",
@@ -164,7 +164,7 @@ class Transfer:
             name.lower(): value for name, value in self.spec.parameters.items() if name.lower() in needed or "." in name
         }
         return {
-            "HAOP_SETTINGS": _lines(settings),
+            "HAOP_SETTINGS": settings_text(settings),
             "HAOP_SUPERUSER": self.server.superuser,
             "HAOP_LOGIN": self.old.login,
             "HAOP_PORT": str(self.server.port),
@@ -210,6 +210,6 @@ def _argv(spec: ClusterSpec, *arguments: str) -> tuple[str, ...]:
     return "sh", "-c", rendering.script("adoption/adopt.sh", spec), "adopt.sh", *arguments
 
 
-def _lines(settings: Mapping[str, str]) -> str:
+def settings_text(settings: Mapping[str, str]) -> str:
     escaped = {name: value.replace("\\", "\\\\").replace("'", "''") for name, value in settings.items()}
     return "".join(f"{name} = '{value}'\n" for name, value in escaped.items() if "\n" not in value)

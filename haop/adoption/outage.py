@@ -80,7 +80,7 @@ class AdoptionOutage(Outage):
         with ExitStack() as on_error:
             try:
                 if state.prepared and not state.dump:
-                    self._docker.move_back(node_image(spec), state.taken, ())
+                    self._docker.move_back(node_image(spec), state, ())
             except Refused:
                 raise
             except HaopError:  # the same cause may have prevented the move; no server starts on a part of the files

@@ -281,7 +281,7 @@ class Adoption:
         old, after, before = self.container, self.taken.after, self.taken.before
         conf = f"{after}.adopted.conf"
         back = f"cp {conf} {after}/postgresql.auto.conf && rm -f {conf} {after}.lock && "
-        back += "rm -f PG_VERSION haop.starts && { [ -d pgdata ] || rm -f pgdata; } && "
+        back += "rm -f PG_VERSION haop.starts haop.settings.conf && { [ -d pgdata ] || rm -f pgdata; } && "
         if before == ".":
             back += f"mv {after}/* . && rmdir {after} && rm {NOTE}"
         else:
@@ -316,6 +316,7 @@ class Record:
     moved: bool = False  # the data directory is the cluster's
     done: bool = False
     released: bool = False  # by --undo: the cluster has stopped, with db1 as its primary
+    destination: AdoptedVolume | None = None  # by --undo, for a service that has got another version
 
     @classmethod
     def of(cls, adoption: Adoption) -> Self:
@@ -349,6 +350,16 @@ class Record:
         changed = replace(self, **steps)  # type: ignore[arg-type]  # only the fields of steps
         RecordFile(path(folder), Record, mirror=folder / STATE / records.ADOPTION).write(changed)
         return changed
+
+    @property
+    def returned(self) -> AdoptedVolume:
+        """Where the single container has its data after --undo."""
+        return self.destination or self.taken
+
+    @property
+    def returns_old_data(self) -> bool:
+        """Whether --undo starts the data from before a dump, and not those of the cluster."""
+        return bool(self.dump) and not self.destination
 
     @property
     def restart(self) -> str | None:

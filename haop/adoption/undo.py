@@ -1,24 +1,26 @@
 """`haop adopt --undo`: returns to the single container, with all data written since the adoption.
 
-After an adoption by dump the old volume has the data of that time only; the volume of db1 is kept.
+After an adoption by dump the old volume has the data of that time only; the volume of db1 is kept. A service that has
+got the cluster's version gets the cluster's data, also after an upgrade: see `destination.py`.
 """
 
 import re
 import shutil
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from haop.adoption import application, dump, override, placeholder, renamed, service
+from haop.adoption import application, destination, dump, override, placeholder, renamed, rules, service
 from haop.adoption.container import OldContainerClient, connect_client
-from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override, Record
+from haop.adoption.record import NOTE, AdoptedVolume, OldContainer, OldServer, Record
 from haop.adoption.unfinished import undone_marker
 from haop.backup.repository import local_time
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.authentication import ADMIN
-from haop.model.config.spec import node_image
+from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
@@ -32,11 +34,12 @@ from haop.upgrade import databases
 from haop.upgrade import record as upgrades
 
 
-def plan(cluster: Cluster) -> Record:
-    """The adoption to undo. Changes nothing.
+def plan(cluster: Cluster, progress: Progress) -> Record:
+    """The adoption to undo. Changes nothing, but may pull or build the service's image.
 
     Raises:
-        Refused: the cluster was not adopted, or upgraded since, or its volume, container or Compose project is gone.
+        Refused: the cluster was not adopted, its volume, container or Compose project is gone, or the single
+            container could not run on the data.
     """
     root, spec = cluster.project.root, cluster.project.spec
     if not (state := Record.read(root)):
@@ -49,22 +52,17 @@ def plan(cluster: Cluster) -> Record:
         raise Refused(
             f"{lines.service} leads to the cluster in {override.named_folder(lines)}, which has newer data", hint=hint
         )
-    if not state.dump:
-        _require_same_version(cluster, state)
-    else:
+    if state.override:
+        renamed.require_in_place(state.override, root)
+    state = _with_destination(cluster, state, progress)
+    if state.returns_old_data:
         with connect_client() as docker:
             if not docker.has_volume(state.taken.volume):
                 hint = "create a container on a new volume, and restore a pg_dumpall into it"
                 raise Refused(f"the old volume {state.taken.volume} no longer exists", hint=hint)
-    if not state.dump and spec.application.volumes.get("db1") != state.taken.volume:
-        hint = Hint(f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up', "up")
-        raise Refused(f"db1 no longer has the adopted volume {state.taken.volume}", hint=hint)
     if state.released and (running := [*cluster.engine.observe().reachable]):
         message = f"{running[0].name} was started after an interrupted haop adopt --undo, and may have newer data"
         raise Refused(message, hint=Hint("save what you need with pg_dump; then haop down, haop adopt --undo", "adopt"))
-    if state.override:
-        renamed.require_in_place(state.override, root)
-        _require_mount(state.override, state.taken, root)
     if not state.override:
         with connect_client() as docker:
             try:
@@ -75,19 +73,34 @@ def plan(cluster: Cluster) -> Record:
     return state
 
 
-def _require_mount(lines: Override, taken: AdoptedVolume, root: Path) -> None:
-    """With another volume, as after a rename of the project, the single container would create an empty database."""
-    with suppress(CommandFailed):  # the start reports that
-        if not override.mounts_of(override.service_without_lines(lines, root / STATE), taken.volume):
-            hint = f"mount it at {taken.mount}"
-            if not taken.volume.startswith("/"):
-                keys = f"name: {taken.volume} and external: true"
-                hint += f"; if the folder was renamed, give the volume {keys} under the top-level key volumes"
-            raise Refused(f"in your Compose files, {lines.service} does not mount {taken.volume}", hint=hint)
+def _with_destination(cluster: Cluster, state: Record, progress: Progress) -> Record:
+    spec, adopted = cluster.project.spec, _adopted_version(cluster, state)
+    if not state.dump and spec.application.volumes.get("db1") != state.taken.volume:
+        hint = Hint(f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up', "up")
+        raise Refused(f"db1 no longer has the adopted volume {state.taken.volume}", hint=hint)
+    if state.override:
+        found = destination.find(cluster, state, adopted, progress)
+        if found != state.destination and (state.released or not state.moved):
+            raise Refused(
+                f"{state.override.service} has got another version or data directory since haop was interrupted",
+                hint=Hint("revert that in your Compose files, then: haop adopt --undo", "adopt"),
+            )
+        state = replace(state, destination=found)
+    elif not state.dump and adopted != str(spec.postgres):
+        raise Refused(
+            f"{state.container} has PostgreSQL {adopted}, and cannot run on data that were upgraded to {spec.postgres}",
+            hint=f"for a new container: haop down, then the commands of {NOTE} in {state.taken.volume}",
+        )
+    upgrade = upgrades.read(cluster.project)
+    if upgrade and upgrade.has_returned and not state.returns_old_data:  # a standby's volume may have the only copy
+        message = f"the nodes still have {upgrade.unused_data}, {upgrade.lost_at_finish}"
+        raise Refused(message, hint="delete them first: haop upgrade --finish")
+    return state
 
 
-def _require_same_version(cluster: Cluster, state: Record) -> None:
-    """The old container cannot run on the data of a later version."""
+def _adopted_version(cluster: Cluster, state: Record) -> str:
+    if state.dump:
+        return state.dump.version
     project = cluster.project
     # Only for the record of an older release, which lacks `postgres`.
     upgraded_from = (
@@ -95,22 +108,28 @@ def _require_same_version(cluster: Cluster, state: Record) -> None:
         for event in project.events()
         if event.action == "upgrade" and (found := re.match(r"from PostgreSQL (\d+)", event.detail or ""))
     )
-    adopted, now = state.postgres or next(upgraded_from, project.spec.postgres), project.spec.postgres
-    upgrade = upgrades.read(project)
-    if adopted != now:
-        hint = f"create a container of PostgreSQL {now} on a new volume, and restore a pg_dumpall into it"
-        if upgrade and not upgrade.has_returned and upgrade.before.postgres == adopted:
-            hint += "; or first haop upgrade --back, which loses the writes since the upgrade"
-        message = f"{state.container} has PostgreSQL {adopted}, and cannot run on data that were upgraded to {now}"
-        raise Refused(message, hint=hint)
-    if upgrade:
-        message = f"{state.taken.volume} still has {upgrade.unused_data}"
-        raise Refused(message, hint="delete them first: haop upgrade --finish")
+    return str(state.postgres or next(upgraded_from, project.spec.postgres))
+
+
+def kept_data(cluster: Cluster, state: Record) -> str | None:
+    """The data from before an upgrade that stay in the volume; None if there are none."""
+    upgrade = upgrades.read(cluster.project)
+    if not upgrade or state.returns_old_data:
+        return None
+    return f"{upgrade.unused_data} stay in the folder {upgrade.folder(new=False)} of {state.returned.volume}"
+
+
+def password_files(root: Path, spec: ClusterSpec) -> list[Path]:
+    """The files and folders of the project that have passwords or keys."""
+    patterns = [ENV, f"{STATE}/secrets", f"{STATE}/tls", f"{STATE}/*.before-haop"]
+    if rules.shown_settings(spec) != spec.parameters:
+        patterns.append(f"{CONFIG}*")
+    return [path for pattern in patterns for path in sorted(root.glob(pattern))]
 
 
 def lost_writes(cluster: Cluster, state: Record) -> str | None:
     """What the old container will not have; None if it gets all data."""
-    if not (state.dump and state.moved):
+    if not (state.dump and state.moved) or state.destination:
         return None
     since = f"every write since {local_time(datetime.fromisoformat(state.dump.since))}"
     return f"{since}; {databases.written_rows(cluster, '' if state.released else state.dump.counters)}"
@@ -128,9 +147,9 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
     root, spec = cluster.project.root, cluster.project.spec
     watch = _Outage(cluster, progress).ended_on_error()
     with watch, audited(cluster.project, "adopt --undo") as outcome, connect_client() as docker:
-        outcome.detail, outcome.loss = f"{state.container}, volume {state.taken.volume}", lost
+        outcome.detail, outcome.loss = f"{state.container}, volume {state.returned.volume}", lost
         if not state.released:
-            if needs_primary := state.moved and (not state.dump or _others_may_be_primary(cluster)):
+            if needs_primary := state.moved and (not state.returns_old_data or _others_may_be_primary(cluster)):
                 _move_primary_to_adopted_node(cluster, progress)
             with guard_hold.hold(cluster.project):
                 if needs_primary and not cluster.may_be_primary("db1"):
@@ -139,23 +158,26 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
                     )
                 down.down(cluster, progress, volumes=False, report=lambda _: None)
             state = state.save(root, released=True)
-        if state.dump:
+        if state.returns_old_data:
             for step in dump.STEPS:  # of a haop that was killed
                 docker.remove_container(f"{spec.name}-adopt-{step}")
         else:
-            with progress.step(f"move the data back in {state.taken.volume}"):
+            with progress.step(f"move the data back in {state.returned.volume}"):
                 _move_back(cluster, state, docker)
         with progress.step(f"start {state.container}"):
             old, server = _start(docker, state)
-        if AdoptedVolume.of(old.mounts, server.data, server.major) != state.taken:
+        if AdoptedVolume.of(old.mounts, server.data, server.major) != state.returned:
             raise HaopError(
-                f"{old.name} runs, but not on the data in {state.taken.volume}; the standbys are kept",
+                f"{old.name} runs, but not on the data in {state.returned.volume}; the standbys are kept",
                 hint=Hint(
-                    f"mount it at {state.taken.mount} as before, with the same PGDATA; then: haop adopt --undo", "adopt"
+                    f"mount it at {state.returned.mount} as before, with the same PGDATA; then: haop adopt --undo",
+                    "adopt",
                 ),
             )
-        with progress.step("delete the standbys" if state.dump else "drop haop's roles, delete the standbys"):
-            if not state.dump:
+        with progress.step(
+            "delete the standbys" if state.returns_old_data else "drop haop's roles, delete the standbys"
+        ):
+            if not state.returns_old_data:
                 secrets = cluster.secrets
                 created = next((account.name for account in state.accounts if account.made), None)
                 own = (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER, ADMIN)
@@ -195,8 +217,8 @@ class _Outage(outage.Outage):
                 service.start(self.cluster, self.progress)
             return
         with connect_client() as docker, self.progress.step(f"start {state.container}"):
-            docker.require_no_server(state.taken)
-            if not state.dump:
+            docker.require_no_server(state.returned)
+            if not state.returns_old_data:
                 _move_back(self.cluster, state, docker)
             _start(docker, state)
 
@@ -231,8 +253,11 @@ def _others_may_be_primary(cluster: Cluster) -> bool:
 def _move_back(cluster: Cluster, state: Record, docker: OldContainerClient) -> None:
     spec = cluster.project.spec
     slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
+    settings = {**spec.parameters, "listen_addresses": "*"}
+    if state.override:
+        settings["port"] = str(state.override.port)
     try:
-        docker.move_back(node_image(spec), state.taken, slots)
+        docker.move_back(node_image(spec), state, slots, dump.settings_text(settings))
     except Refused as error:  # the volume is unchanged
         state.save(cluster.project.root, released=False)
         again = (

@@ -59,6 +59,24 @@ def count_stop(cluster: Cluster) -> None:
                 containers.execute(node, "sh", "-c", _COUNT_STOP, "/etc/haop/adopted.sh")
 
 
+def write_note(cluster: Cluster) -> None:
+    """A node writes the note when it starts, but settings and releases change without a start."""
+    for node in cluster.project.spec.application.volumes:
+        with tolerated(f"the note in the volume of {node} may be outdated"):
+            if cluster.runtime.state(node).state is State.RUNNING:
+                cluster.runtime.containers(node).execute(node, "sh", "/etc/haop/adopted.sh", "note")
+
+
+def relabel(cluster: Cluster) -> None:
+    """A start without haop's lines, or a copy that was put back, may have changed the files' label for SELinux."""
+    spec = cluster.project.spec
+    for node, volume in spec.application.volumes.items():
+        from haop.docker import selinux  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        with tolerated(f"SELinux may keep {node} from its data"):
+            selinux.share(cluster.runtime.containers(node).client, node_image(spec), volume)
+
+
 def put_back(cluster: Cluster) -> str | None:
     """The node whose volume has other files than it has left there; None if there is none."""
     for node in cluster.project.spec.application.volumes:

@@ -69,7 +69,7 @@ try_settings() {
 activate() {
     rm -f "$new/temporary_hba.conf"
     cat "$work/postgresql.auto.conf" >"$new/postgresql.auto.conf"
-    for name in haop-image.conf haop-initial.conf; do
+    for name in haop-image.conf haop-initial.conf pg_hba.conf.adopted pg_ident.conf.adopted; do
         if [ -f "$work/$name" ]; then cp "$work/$name" "$new/"; own "$new/$name"; fi
     done
     make_node_data "$new"

@@ -228,8 +228,9 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
         assert "Dumped by pg_dump version 18" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "shop")
         assert findings(haop).keys().isdisjoint({"image-changed", "clients-outdated", "data-kept"})
 
-        done = haop("adopt", "--undo", "--yes")
-        assert (done.code, "upgraded to 18" in " ".join(done.err.split())) == (2, True), done
+        succeed(haop, "upgrade", "--finish", "--yes")
+        succeed(haop, "adopt", "--undo", "--yes")
+        assert stack.sql(ROWS) == "1000"
 
 
 def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder):

@@ -22,6 +22,8 @@ trap 'if [ "$BASHPID" = $$ ]; then cp -a "$VOLUME" "$COPIES/$((step += 1))"; fi'
 def run(script, volume, before, after, copies=None):
     text = Path(adoption.__file__).with_name(script).read_text().replace("cd /volume", 'cd "$VOLUME"')
     variables = {"VOLUME": str(volume), "BEFORE": before, "AFTER": after, "NOTE": NOTE, "CLUSTER": "ha", "SLOTS": "db2"}
+    variables |= {"ADOPTED_BEFORE": before, "ADOPTED_AFTER": after}
+    text = text.replace("cat /settings.conf", "echo b = 2")
     environment = {**variables, "COPIES": str(copies), "PATH": os.environ["PATH"]}
     argv = ("bash", "-c", f"step=0; {PRELUDE}{COPY_AT_EACH_COMMAND}{text}") if copies else ("sh", "-c", PRELUDE + text)
     subprocess.run(argv, env=environment, check=True)
@@ -63,3 +65,20 @@ def test_move_can_be_repeated_and_undone_after_each_line(tmp_path, before, after
         for each in (onward, state):
             run("move_back.sh", each, before, after)
             assert {"postgresql.auto.conf": ""} | files(each / before) == {"postgresql.auto.conf": ""} | data
+
+
+@pytest.mark.parametrize("own_rules", [{}, {"pg_hba.conf.adopted": "host shop all all scram-sha-256\n"}])
+def test_upgraded_data_get_settings_and_admit_clients_after_each_interruption(tmp_path, own_rules):
+    volume = tmp_path / "volume"
+    upgraded = {"pg_hba.conf": "# initdb\n\nlocal all all reject\n", "postgresql.auto.conf": "of = haop"}
+    for name, text in (FILES | upgraded | own_rules).items():
+        (volume / "haop" / name).parent.mkdir(parents=True, exist_ok=True)
+        (volume / "haop" / name).write_text(text)
+    (volume / "haop.adopted.conf").write_text("old_snapshot_threshold = 1")
+    (volume / "pgdata").write_text("no data here")
+
+    for state in states("move_back.sh", volume, "pgdata", "haop"):
+        run("move_back.sh", state, "pgdata", "haop")
+        found = files(state / "pgdata")
+        assert found["pg_hba.conf"].endswith(own_rules.get("pg_hba.conf.adopted", "host all all all scram-sha-256\n"))
+        assert (found["postgresql.auto.conf"], found["postgresql.conf"][-6:]) == ("", "b = 2\n")

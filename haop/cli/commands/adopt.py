@@ -156,17 +156,18 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
     from haop.cli.output import adopt as results
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
-    record, root, name = undo.plan(cluster), cluster.project.root, cluster.project.spec.name
+    record, root, name = undo.plan(cluster, terminal), cluster.project.root, cluster.project.spec.name
     if container:
         record.require_named(container)
-    lost = undo.lost_writes(cluster, record)
+    lost, kept = undo.lost_writes(cluster, record), undo.kept_data(cluster, record)
     show(results.undo_plan(cluster.project, record, lost), as_json)
     if not dry_run:
         losing = ", and lose these writes" if lost else ""
         terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")
         root = undo.execute(cluster, record, terminal, lost)
         terminal.remark(f"{record.container} runs alone again; the cluster's files are in {root}")
-    show(results.undone(root, record, lost, done=not dry_run), as_json)
+    files = undo.password_files(root, cluster.project.spec)
+    show(results.undone(root, record, lost, kept, files, done=not dry_run), as_json)
 
 
 def _replace_data(

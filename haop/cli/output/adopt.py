@@ -66,12 +66,21 @@ def undo_plan(project: Project, record: Record, lost: str | None) -> Result:
     if lost:
         volume = project.spec.application.volumes.get("db1", "of db1")
         lines += [f"{record.container} will not have {lost}", f"the cluster's data stay in the volume {volume}\n"]
+        if record.override:
+            lines.append(f"to keep them, give the service that volume and the image {node_image(project.spec)}\n")
     return Result(lines)
 
 
-def undone(root: Path, record: Record, lost: str | None, *, done: bool) -> Result:
+def undone(
+    root: Path, record: Record, lost: str | None, kept: str | None, password_files: list[Path], *, done: bool
+) -> Result:
     facts = {"container": record.container, "folder": str(root), "done": done, "lost": lost}
-    return Result(document={"schema": "haop.adopt.undo/1", **facts})
+    left = {"kept": kept, "password_files": [str(path) for path in password_files]}
+    lines = ["these files with passwords or keys stay behind; delete them once you need none of haop's backups:"]
+    lines += [f"  {path}" for path in password_files]
+    if kept:
+        lines.append(f"{kept}; the single container does not need them")
+    return Result(lines, document={"schema": "haop.adopt.undo/1", **facts, **left})
 
 
 def _plan_lines(plan: Adoption) -> list[str]:
@@ -163,8 +172,10 @@ def _notes(plan: Adoption) -> Iterator[str]:
 
 def _undo_steps(project: Project, record: Record) -> Iterator[str]:
     yield "make db1 the primary, stop the cluster"
-    if not record.dump:
-        yield f"move the data back within {record.taken.volume}"
+    if not record.returns_old_data:
+        yield f"move the data back within {record.returned.volume}"
+    if record.destination:
+        yield "write the settings of haop.toml into postgresql.conf, because the former ones are of another version"
     if record.override:
         yield f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"
     else:
@@ -177,7 +188,7 @@ def _cleanup_step(spec: ClusterSpec, record: Record) -> str:
     deleted = [node.name for node in spec.nodes if not node.volume]
     deleted += [name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data]
     step = "once it answers, "
-    if not record.dump:
+    if not record.returns_old_data:
         step += "drop haop's roles, "
     step += f"delete the cluster's other volumes: {', '.join(deleted)}"
     if "backup" in spec.sidecars:

@@ -29,12 +29,20 @@ replace_file() {  # path, text: atomically, and on the disk when it returns
     printf '%s\n' "$2" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "${1%/*}"
 }
 
+# The note marks the former data directory. A major upgrade may have changed the mount point since it was recorded.
+find_former() {
+    if [ "$former" ] && [ -d "$former" ]; then return; fi
+    found=$(find "$place" -maxdepth 3 -path "$data*" -prune -o -name "$note" -print | head -n 1)
+    if [ "$found" ]; then former=${found%/*}; fi
+    case $former in "$place" | "$place"/*) ;; *) former='' ;; esac
+}
+
 # In this order, so that after a crash or on a full disk the volume never has the lower number.
 count_start() {
     if [ "$starts" = 0 ] && ! has_data "$data"; then return; fi  # the adoption is still moving the files: write nothing there
     starts=$((starts + 1))
     if [ -s "$count" ] && [ "$(cat "$count")" -ge "$starts" ]; then starts=$(($(cat "$count") + 1)); fi
-    if [ -z "$former" ]; then former=$(find "$place" -maxdepth 3 -path "$data*" -prune -o -name "$note" -print | head -n 1) former=${former%/*}; fi
+    find_former
     if replace_file "$count" "$starts"; then
         replace_file "$known" "$(printf '%s\n' "$starts" "$(inode_of_count)" "$former")" || true
     fi
@@ -64,6 +72,7 @@ start() {
         exit 78
     fi
     count_start
+    write_note || true  # a full disk must not prevent the start
     prevent_initdb
     rm -f "$place/INCOMPLETE.txt"
 }

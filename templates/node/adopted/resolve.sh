@@ -10,8 +10,6 @@ former_entries() {
     done
 }
 
-write_note() { echo "The data directory was moved to ${data#"$place"/} in this volume, for haop." >"$former/$note"; }
-
 stage() {
     source=$data
     if [ "$former" ] && has_data "$former"; then source=$former; elif ! has_data "$data"; then source=$staged; fi

@@ -1,0 +1,138 @@
+"""Whether the service, as the user's own files declare it, can run on the data, and where it looks for them."""
+
+from collections.abc import Mapping
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from haop.adoption import application, override
+from haop.adoption.record import AdoptedVolume, Mount, Override, Record
+from haop.cluster import Cluster
+from haop.docker import temporary
+from haop.docker.containers import Containers
+from haop.docker.engine import translate_errors
+from haop.docker.volumes import exists
+from haop.errors import CommandFailed, Refused
+from haop.model.config.sections import layout
+from haop.model.config.spec import node_image
+from haop.model.hint import Hint
+from haop.runtimes.compose.preflight import pull_missing
+from haop.system.progress import Progress
+
+_AGAIN = "then, before any docker compose up: haop adopt --undo"
+_REJECTED = 1  # the exit code of postgres; it is 2 for a file of settings that is missing
+
+
+def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> AdoptedVolume | None:
+    """Where a service that no longer has the `adopted` version gets the cluster's data; None if it has that version.
+
+    It pulls or builds the service's image, if need be.
+
+    Raises:
+        Refused: the service would not start, or on an empty database; the hint says what to write.
+    """
+    assert state.override
+    spec, lines, containers = cluster.project.spec, state.override, cluster.runtime.containers("db1")
+    present = str(spec.postgres)
+    try:
+        service = override.service_without_lines(lines, cluster.project.state)
+        image = service.get("image") or f"{lines.project.name}-{lines.service}"
+        if "build" not in service:
+            pull_missing(containers, image, progress.step)
+        elif _variables(containers, image).get("PG_MAJOR") != present:
+            with (
+                progress.step(f"build {lines.service}"),
+                override.project_without_lines(lines, cluster.project.state) as own,
+            ):
+                application.build(own, lines.service)
+    except CommandFailed as error:
+        hint = Hint(f"remove the cause; {_AGAIN}", "adopt")
+        raise Refused(f"{lines.service} would not start without haop's lines: {error.message}", hint=hint) from error
+    version = _variables(containers, image).get("PG_MAJOR")
+    if version == adopted and (state.dump or adopted == present):
+        _require_mount(lines, service, state.taken)
+        return None
+    if "db1" not in spec.application.volumes:
+        hint = Hint("give db1 its volume in haop.toml again, then: haop up", "up")
+        raise Refused("db1 no longer has a volume that outlasts the cluster", hint=hint)
+    place = _place(containers, image, service, spec.postgres)
+    if version != present:
+        problem = f"has PostgreSQL {version or 'of an unknown version'}, but the cluster's data are of {present}"
+    elif not place or place.volume != spec.application.volumes["db1"]:
+        problem = f"would not find the cluster's data, which are in {spec.application.volumes['db1']}"
+    elif PurePosixPath(place.before).is_relative_to(place.after):
+        problem = "has the folder of db1 as its PGDATA"
+    elif _has_musl(containers, image) != _has_musl(containers, node_image(spec)):
+        problem = "has another C library than the nodes, so its indexes of text would be wrong"
+    else:
+        _require_valid_command(containers, image, service, place)
+        return place
+    raise Refused(f"in your Compose files, {lines.service} {problem}", hint=_what_to_write(cluster, state, service))
+
+
+def _variables(containers: Containers, image: str) -> dict[str, str]:
+    return dict(entry.partition("=")[::2] for entry in containers.image_environment(image))
+
+
+def _has_musl(containers: Containers, image: str) -> bool:
+    code, _ = containers.run_once(image, ["sh", "-c", "ldd /bin/sh 2>&1 | grep -q musl"]) or (1, "")
+    return code == 0
+
+
+def _place(containers: Containers, image: str, service: Mapping[str, Any], major: int) -> AdoptedVolume | None:
+    data = service.get("environment", {}).get("PGDATA") or _variables(containers, image).get("PGDATA", "")
+    mounts = [Mount(mount.get("source", ""), str(PurePosixPath(mount["target"]))) for mount in service["volumes"]]
+    of_image = Mount("", layout(major).mount)  # Docker puts an empty volume there, unless the service has one
+    return AdoptedVolume.of([*mounts, of_image], data, major)
+
+
+def _require_mount(lines: Override, service: Mapping[str, Any], taken: AdoptedVolume) -> None:
+    """With another volume, as after a rename of the project, the single container would create an empty database."""
+    if not override.mounts_of(service, taken.volume):
+        hint = f"mount it at {taken.mount}"
+        if not taken.volume.startswith("/"):
+            keys = f"name: {taken.volume} and external: true"
+            hint += f"; if the folder was renamed, give the volume {keys} under the top-level key volumes"
+        raise Refused(f"in your Compose files, {lines.service} does not mount {taken.volume}", hint=hint)
+
+
+def _require_valid_command(
+    containers: Containers, image: str, service: Mapping[str, Any], place: AdoptedVolume
+) -> None:
+    """The new version may reject an option, or a line of a mounted file that an option names."""
+    options = [*(service.get("command") or ())]
+    if options and Path(options[0]).name == "postgres":
+        del options[0]
+    if not (options and options[0].startswith("-")):
+        return
+    client = containers.client
+    binds = [
+        f"{mount['source']}:{mount['target']}:ro"
+        for mount in service["volumes"]
+        if (source := mount.get("source", place.volume)) != place.volume
+        and (Path(source).is_file() or exists(client, source))
+    ]
+    argv = ["postgres", "-C", "port", "-D", "/", "-c", "config_file=/dev/null", *options]
+    trial = temporary.container(client, image, argv, {"binds": binds}, user="postgres")
+    with translate_errors(f"check the settings with {image}"), trial as created:
+        code, output = temporary.run(client, created)
+    if code == _REJECTED and "could not open" not in output:  # a file that only Compose provides
+        hint = Hint(f"remove that from the service's command, or from the file that it names; {_AGAIN}", "adopt")
+        raise Refused(f"{image} rejects the service's settings: {' / '.join(output.splitlines()[-3:])}", hint=hint)
+
+
+def _what_to_write(cluster: Cluster, state: Record, service: Mapping[str, Any]) -> str:
+    spec = cluster.project.spec
+    volume, mount, image = spec.application.volumes["db1"], layout(spec.postgres).mount, node_image(spec)
+    steps = [f"write image: {image}"]
+    if "build" in service:
+        steps = [f"base its Dockerfile on PostgreSQL {spec.postgres}, as with FROM {image}"]
+    targets = [each["target"] for each in override.mounts_of(service, volume)]
+    if not targets and not volume.startswith("/"):
+        steps.append(f"under the top-level key volumes, give its volume name: {volume} and external: true")
+    if mount not in targets:
+        steps.append(f"mount {volume} at {mount}")
+    if "PGDATA" in service.get("environment", {}):
+        steps.append("remove PGDATA")
+    if state.dump:
+        steps.append(f"or return to PostgreSQL {state.dump.version}, without the writes since the adoption")
+    return Hint("; ".join([*steps, _AGAIN]), "adopt")
