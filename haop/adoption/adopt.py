@@ -16,6 +16,7 @@ from pathlib import Path
 from haop.adoption import (
     accounts,
     application,
+    current_lines,
     dump,
     findings,
     override,
@@ -31,6 +32,7 @@ from haop.adoption.outage import AdoptionOutage
 from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
+from haop.endpoint import running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
@@ -156,9 +158,10 @@ def _take_over(
         apply(cluster, progress)
         state = _with_present_container(state, docker).save(folder)
     if lines := state.override:
+        current_lines.provide_volume(cluster, progress)
         with progress.step(f"write {Path(lines.file).name}"):
             if state.done and not override.is_written(lines):
-                lines = override.for_present_service(lines, state.taken.volume)
+                lines = override.for_present_service(current_lines.of(cluster.project, lines), state.taken.volume)
                 state = replace(state, override=lines).save(folder)
             override.write(lines, state.taken.volume)
     if not is_first:  # `haop up` decides which node is the primary by now
@@ -238,6 +241,7 @@ def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
             containers.remove(spec.nodes[1].name)  # of a rehearsal that was interrupted
         apply(cluster, progress)
         with progress.step("rehearse: a throwaway node and the endpoint, from the application's network"):
+            running.provide_service(cluster)
             proof.rehearse(cluster, state)
         apply(cluster, NO_PROGRESS)
     except NotPlaced:

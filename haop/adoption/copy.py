@@ -7,9 +7,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application, override, override_text, renamed
+from haop.adoption import application, image, override, override_text, renamed
 from haop.adoption.record import Override, Record
 from haop.errors import HaopError, Refused
+from haop.model.config.spec import ClusterSpec
 from haop.project import STATE
 
 
@@ -19,6 +20,7 @@ class Copy:
 
     original: Override
     record: Record
+    declared_image: str | None
     other_volumes: tuple[str, ...]  # and the folders that its services may write to
 
     @property
@@ -30,9 +32,10 @@ class Copy:
         """The original's `haop.toml`, with this machine's paths and the name of its Compose project."""
         return renamed.relocated(text, self.original.project, self.lines.project, networks)
 
-    def write(self, root: Path, cluster: str) -> None:
+    def write(self, root: Path, spec: ClusterSpec) -> None:
         """Write the record, and the lines for that cluster. Safe to repeat."""
-        lines = replace(self.lines, text=override_text.with_cluster(self.lines.text, cluster))
+        text = override_text.for_cluster(self.lines.text, spec, image.for_lines(spec, self.declared_image))
+        lines = replace(self.lines, text=text)
         if override.is_written(lines):
             override.put(lines, lines.text)
         else:
@@ -54,7 +57,12 @@ def plan(original: Record, folder: Path, project_folder: str) -> Copy:
     lines = replace(lines, project=replace(lines.project, name=config["name"]))
     volume = _volume_at(config, lines.service, original.taken.mount) or original.taken.volume
     record = replace(original, override=lines, taken=replace(original.taken, volume=volume), is_marked=False)
-    return Copy(original=there, record=record, other_volumes=_other_volumes(config, lines.service))
+    return Copy(
+        original=there,
+        record=record,
+        declared_image=image.of_service(config["services"][lines.service]),
+        other_volumes=_other_volumes(config, lines.service),
+    )
 
 
 def _with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from haop.cluster import Cluster, adopted_volume
 from haop.cluster.feature import Feature
-from haop.errors import NoPrimary
+from haop.errors import HaopError, NoPrimary
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
@@ -41,12 +41,13 @@ class AdoptionFeature(Feature):
         adopted_volume.require_own_files(cluster)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        if not cluster.project.spec.application.shares_machine:
+        if not cluster.project.spec.application.service:
             return
         from haop.adoption import passwords, service
 
-        passwords.follow(cluster, may_set=True)
-        with tolerated("the container of the adopted service was not renewed"):
+        if cluster.project.spec.application.shares_machine:
+            passwords.follow(cluster, may_set=True)
+        with tolerated("the adopted service was not updated", HaopError, OSError):
             service.renew(cluster, progress)
 
     def after_join(self, cluster: Cluster, start: Path) -> None:

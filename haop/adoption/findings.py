@@ -3,9 +3,7 @@
 A note has its advice in the message: with a hint it would change the exit code of `haop status --strict`.
 """
 
-import json
 import re
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -14,6 +12,7 @@ from typing import Any
 
 from haop.adoption import hand_over, override, placeholder, renamed
 from haop.adoption.container import connect_client
+from haop.adoption.image import declared
 from haop.adoption.record import Override, Record
 from haop.cluster import Cluster, adopted_volume
 from haop.docker.containers import GUEST
@@ -23,15 +22,13 @@ from haop.errors import HaopError
 from haop.guard import application_stack
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint
+from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.project import Project, applied, locks
-from haop.system import state_file
+from haop.project import Project
 from haop.system.clock import SYSTEM_CLOCK
 
 _REMOVAL_SHOWN = timedelta(days=1)
-_IMAGE_CACHE = "service-image.json"
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
@@ -98,10 +95,12 @@ def of_port(port: int, lines: Override, bindings: Mapping[str, Any]) -> Iterator
     yield _note(code="endpoint-differs", message=f"{message}; publish the port there, or write port = {actual}")
 
 
-def has_outdated_clients(cluster: Cluster) -> bool:
-    """Whether psql and pg_dump in the service are of another major version than the nodes."""
+def clients_version(cluster: Cluster) -> float:
+    """The major version of psql and pg_dump in the service; that of the nodes if it is unknown."""
     found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
-    return bool(found and _major(found) not in {None, str(cluster.project.spec.postgres)})
+    with suppress(ValueError):
+        return float((found and _major(found)) or "")
+    return cluster.project.spec.postgres
 
 
 def _note(*, code: str, message: str) -> Finding:
@@ -130,13 +129,13 @@ def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _outdated_clients(cluster: Cluster) -> Iterator[Finding]:
-    if has_outdated_clients(cluster):
+    if clients_version(cluster) < cluster.project.spec.postgres:
         service = cluster.project.spec.sidecars[PrimaryEndpoint.name].guest_of
         yield Finding(
             code="clients-outdated",
             severity=Severity.WARNING,
             message=f"pg_dump in {service} is not of PostgreSQL {cluster.project.spec.postgres}, so dumps may fail",
-            hint=Hint(f"haop up; or in the folder of your Compose file: docker compose up --detach {service}", "up"),
+            hint=only_up(),
         )
 
 
@@ -184,18 +183,7 @@ def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[F
     )
 
 
-def declared_image(own_project: Project, lines: Override) -> str | None:
-    """The image of the service without haop's lines. A changing command remembers Compose's answer."""
-    project, cache = lines.project, own_project.state / _IMAGE_CACHE
-    with suppress(HaopError, OSError, ValueError, KeyError):  # only for a note; Compose reports its broken files
-        paths = (*project.files, *(project.env_files or [f"{project.folder}/.env"]))
-        version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
-        known = json.loads(cache.read_bytes()) if cache.exists() else {}
-        if known.get("files") != version:
-            with tempfile.TemporaryDirectory() as private:
-                own = override.service_without_lines(lines, Path(private))
-            known = {"files": version, "image": None if "build" in own else own.get("image")}
-            if locks.COMMAND.command(own_project):
-                state_file.replace(cache, json.dumps(known), durable=False)
-        return str(known["image"]) if known["image"] else None
+def declared_image(project: Project, lines: Override) -> str | None:
+    with suppress(HaopError, OSError):  # only for a note; Compose reports its broken files
+        return declared(project, lines)
     return None

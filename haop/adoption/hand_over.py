@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from haop.adoption import application, override
+from haop.adoption import application, current_lines, override
 from haop.adoption.container import connect_client
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
@@ -34,6 +34,14 @@ def lines_of(project: Project) -> Override | None:
     if project.spec.hosts:
         return record(project).read() if project.spec.application.service else None
     return state.override if (state := Record.read(project.root)) else None
+
+
+def remember(project: Project, lines: Override) -> None:
+    """Store them for `lines_of`."""
+    if project.spec.hosts:
+        record(project).write(lines)
+    elif state := Record.read(project.root):
+        replace(state, override=lines).save(project.root)
 
 
 def require_lines(project: Project) -> None:
@@ -68,6 +76,7 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
 def lead_to(cluster: Cluster, progress: Progress) -> None:
     """Let the lines name this cluster, and replace the service's container. Its clients wait for a primary."""
     if (lines := lines_of(cluster.project)) and override.is_written(lines):
+        current_lines.provide_volume(cluster, progress)
         with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
             override.put(lines, _text_for(cluster.project, lines))
             with claims.claim(cluster.project, cluster.project.spec.application.sidecars):
@@ -107,8 +116,8 @@ def join(cluster: Cluster, folder: Path) -> None:
     files = [] if override.default_file(folder) else [str(file)]  # none: those that Compose chooses
     project = ComposeProject(name="", folder=str(folder), files=files)
     lines = Override(project=project, service=service, file=str(file), copy=None, text="")
-    override.put(lines := replace(lines, text=_text_for(cluster.project, lines)), lines.text)
     try:
+        override.put(lines := replace(lines, text=_text_for(cluster.project, lines)), lines.text)
         lines = replace(lines, project=replace(project, name=application.default_name(project)))
     except HaopError as error:
         hint = "set the variables that `docker compose config` needs in this shell; then repeat the command"
@@ -117,8 +126,7 @@ def join(cluster: Cluster, folder: Path) -> None:
 
 
 def _text_for(project: Project, lines: Override) -> str:
-    spec = project.spec
-    return override.converted(lines, project.root, spec.application.endpoint_volume if spec.hosts else None)
+    return override.naming(current_lines.of(project, lines), project.root).text
 
 
 def _has_other_cluster(project: Project, lines: Override) -> bool:

@@ -13,8 +13,10 @@ from typing import Any
 
 from haop.adoption import application, override_text
 from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override
+from haop.endpoint import guest
 from haop.errors import HaopError
-from haop.model import extends
+from haop.model.config.spec import ClusterSpec
+from haop.model.named_folder import folder_in
 from haop.project import STATE, rendering
 from haop.system import state_file
 
@@ -24,7 +26,15 @@ _SETS_COMPOSE_FILE = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
 
 
-def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder: Path, cluster: str) -> Override:
+def plan(
+    old: OldContainer,
+    server: OldServer,
+    config: Mapping[str, Any],
+    folder: Path,
+    spec: ClusterSpec,
+    *,
+    image: str | None,
+) -> Override:
     """Render the override, and choose the file that it goes into.
 
     Args:
@@ -32,7 +42,8 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
         server: the server in that container.
         config: the merged Compose configuration of that service.
         folder: the folder of the new haop project.
-        cluster: the name of the new cluster.
+        spec: the new cluster.
+        image: the image for the service; None: its own.
     """
     taken, project = AdoptedVolume.of(old.mounts, server.data, server.major), old.project
     assert taken
@@ -49,7 +60,9 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
             "end": override_text.END,
             "is_new": bool(new),
             "service": old.service,
-            "cluster": cluster,
+            "cluster": spec.name,
+            "keys": guest.KEYS,
+            "entries": override_text.entries(spec),
             "project": project.name,
             "folder": relative,
             "mount": taken.mount,
@@ -61,7 +74,7 @@ def plan(old: OldContainer, server: OldServer, config: Mapping[str, Any], folder
         project=replace(project, files=(*project.files, str(new))) if new else project,
         service=old.service,
         file=str(new or project.files[-1]),
-        text=text,
+        text=override_text.for_cluster(text, spec, image),
         # Not next to the original: the file may contain passwords, and git would not ignore the copy's name.
         copy=None if new else str(folder / STATE / f"{Path(project.files[-1]).name}.before-haop"),
     )
@@ -85,7 +98,7 @@ def _new_file(folder: Path, files: list[Path]) -> Path | None:
 
 def is_written(override: Override) -> bool:
     """Whether the file contains the override; a new version of the file may have dropped it."""
-    return Path(override.file).is_file() and bool(_LINES.search(Path(override.file).read_bytes()))
+    return bool(written(override))
 
 
 def write(override: Override, volume: str) -> None:
@@ -117,7 +130,7 @@ def append(override: Override) -> None:
 
 def named_folder(override: Override) -> Path | None:
     """The folder of haop's project that the lines in the file name; None without them."""
-    named = is_written(override) and extends.folder_in(_written(override))
+    named = is_written(override) and folder_in(written(override))
     return Path(override.project.folder, named) if named else None
 
 
@@ -127,28 +140,39 @@ def rewrite(override: Override, root: Path) -> Override:
     def renamed(text: str) -> str:
         return override_text.with_project(_naming(text, override, root), override.project.name)
 
-    put(override, renamed(_written(override)))
+    put(override, renamed(written(override)))
     return replace(override, text=renamed(override.text))
 
 
-def converted(override: Override, root: Path, files_volume: str | None) -> str:
-    """The lines that the file has, for the cluster in that folder. Only a cluster over hosts has a `files_volume`."""
-    if files_volume:
-        text = override_text.for_hosts(_written(override), files_volume)
-    else:
-        text = override_text.for_one_machine(_written(override))
-    return _naming(text, override, root)
+def naming(override: Override, root: Path) -> Override:
+    """With lines that name this folder of haop's project. The file does not change."""
+    return replace(override, text=_naming(override.text, override, root))
+
+
+def update(override: Override) -> None:
+    """Replace the lines in the file by these.
+
+    Raises:
+        HaopError: Compose does not accept them; the file is unchanged.
+    """
+    before = written(override)
+    put(override, override.text)
+    try:
+        _merged(override, "take your own changes out of these lines")
+    except BaseException:
+        put(override, before)
+        raise
 
 
 def is_for_hosts(override: Override) -> bool:
     """Whether the lines in the file are those for a cluster over several hosts."""
-    return override_text.is_for_hosts(_written(override))
+    return override_text.is_for_hosts(written(override))
 
 
 def put(override: Override, text: str) -> None:
     """Replace the lines that the file has."""
     file = Path(override.file).resolve()
-    if text != _written(override):
+    if text != written(override):
         _replace(file, _LINES.sub(lambda _: text.encode(), file.read_bytes()))
 
 
@@ -159,8 +183,9 @@ def file_in(folder: Path) -> Path | None:
     )
 
 
-def _written(override: Override) -> str:
-    found = _LINES.search(Path(override.file).read_bytes())
+def written(override: Override) -> str:
+    """The lines that the file has, if any."""
+    found = Path(override.file).is_file() and _LINES.search(Path(override.file).read_bytes())
     return found[0].decode() if found else ""
 
 
@@ -188,7 +213,8 @@ def configuration_without_lines(override: Override, private: Path, *services: st
     """The merged configuration of the user's own files; `private` is a folder for a file with its secrets."""
     file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
     text = _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
-    files = [str(own) if each == override.file else each for each in override.project.files]
+    chosen = dict.fromkeys([str(default_file(Path(override.project.folder))), override.file])  # by Compose
+    files = [str(own) if each == override.file else each for each in override.project.files or chosen]
     with application.temporary(own, text.decode() if text.strip() else "services: {}"):
         return application.configuration(replace(override.project, files=files), *services)
 
@@ -204,15 +230,18 @@ def mounts_of(config: Mapping[str, Any], volume: str) -> list[Mapping[str, Any]]
     return [mount for mount in config.get("volumes", ()) if mount.get("source") == volume]
 
 
-def _verify(override: Override, volume: str) -> None:
-    hint = "update Docker Compose"
+def _merged(override: Override, hint: str) -> Mapping[str, Any]:
     try:
         merged = application.service(override.project, override.service)
     except HaopError as error:
         raise HaopError(f"Compose cannot read haop's lines in {override.file}: {error.message}", hint=hint) from error
     if "io.haop.guest" not in merged.get("labels", {}):
         raise HaopError(f"Compose ignores haop's lines in {override.file}", hint=hint)
-    if mounts_of(merged, volume):
+    return merged
+
+
+def _verify(override: Override, volume: str) -> None:
+    if mounts_of(_merged(override, "update Docker Compose"), volume):
         raise HaopError(
             f"{override.service} mounts {volume} twice", hint="remove its second mount from your Compose file"
         )

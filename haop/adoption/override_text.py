@@ -4,9 +4,12 @@ import json
 import re
 from collections.abc import Sequence
 
-from haop.model import extends
+from haop.adoption import former_lines
+from haop.endpoint import guest
+from haop.endpoint.config import settings_checksum
+from haop.model import named_folder
+from haop.model.config.spec import ClusterSpec
 from haop.project import CONFIG
-from haop.project.rendering import FILES_VOLUME
 
 BEGIN, END = "# >>> haop adopt", "# <<< haop adopt"
 NETWORK = "haop-cluster"
@@ -14,13 +17,15 @@ NETWORK = "haop-cluster"
 _UNUSED = "x-haop-"  # Compose ignores keys that begin with x-
 _HEADING = re.compile(rf"\A{BEGIN}(\r?\n)(?:#.*\n){{2}}")
 _PROJECT = re.compile(r'(?<=&adopted )"[^"]*"')
-_CLUSTER = re.compile(rf"(?<={NETWORK}: \{{ name: )[^,]+")
-_VOLUMES = re.compile(r'(?<=volumes: )\["haop-empty:.*"\]')
+_CLUSTER = re.compile(rf"{NETWORK}:[\s{{]+name: ([\w.-]+)")
+_VOLUMES = re.compile(r'"haop-empty:[^"]*"(?:, "haop-empty:[^"]*")*(?=[],])')
 _NETWORKS = re.compile(rf"(?<=networks: \[).*{NETWORK}")
 _NETWORKS_KEY = re.compile(rf"(?m)^( *)(?:{_UNUSED})?(?=networks:)")
 _DISABLED_BY_0_3 = re.compile(rf"(?m)^( *)# (?=(?:networks:(?: \[.*{NETWORK}\])?|{NETWORK}: .*)\r?$)")
-_FILES_VOLUME = re.compile(rf"(?m)^  {FILES_VOLUME}: .*\n")
-_EMPTY_VOLUME = re.compile(r"(?m)^  haop-empty: \{\}(\r?\n)")
+_FILES_VOLUME = re.compile(rf"(?m)^ +{guest.VOLUME}:[\s{{]+name: ([\w.-]+)")
+_EMPTY_VOLUME = re.compile(r"(?m)^( +)haop-empty:(?: .*?)?(\r?\n)")
+_FOLDER = re.compile(rf"(?m)^( +){named_folder.KEY}:.*?(\r?\n)")
+_IMAGE = re.compile(r"(?m)^ +image: (.*)\n +pull_policy: missing.*\n +build: !reset.*\n")
 
 
 def heading(folder: str, service: str, *, over_hosts: bool = False) -> str:
@@ -37,7 +42,7 @@ def with_folder(text: str, folder: str, service: str) -> str:
     """For the haop project in that folder, with a heading that fits."""
     new = heading(folder, service, over_hosts=is_for_hosts(text))
     text = _HEADING.sub(lambda old: new.replace("\n", old[1]), text)
-    return extends.with_folder(text, folder)
+    return named_folder.with_folder(text, folder)
 
 
 def with_project(text: str, name: str) -> str:
@@ -45,15 +50,10 @@ def with_project(text: str, name: str) -> str:
     return _PROJECT.sub(lambda _: json.dumps(name), text)
 
 
-def with_cluster(text: str, name: str) -> str:
-    """On the network of that cluster."""
-    return _CLUSTER.sub(name, text)
-
-
 def with_mounts(text: str, targets: Sequence[str]) -> str:
     """With the empty volume at these mount points."""
     mounts = [f"haop-empty:{target}" for target in targets]
-    return _VOLUMES.sub(lambda _: json.dumps(mounts), text)
+    return _VOLUMES.sub(lambda _: ", ".join(map(json.dumps, mounts)), text)
 
 
 def with_networks(text: str, *, on_default: bool) -> str:
@@ -61,19 +61,55 @@ def with_networks(text: str, *, on_default: bool) -> str:
     return _NETWORKS.sub(f"default, {NETWORK}" if on_default else NETWORK, text)
 
 
-def for_one_machine(text: str) -> str:
-    """The service is on the cluster's network, and mounts its files from this machine."""
-    text = _DISABLED_BY_0_3.sub(r"\1", text)
-    text = _NETWORKS_KEY.sub(r"\1", text)
-    return _FILES_VOLUME.sub("", text)
+def entries(spec: ClusterSpec) -> dict[str, list[str]]:
+    """What each such service has in its volumes, labels and environment, as YAML."""
+    return {
+        "volumes": [json.dumps(guest.MOUNT)],
+        "labels": [f"{name}: {json.dumps(value)}" for name, value in _labels(spec).items()],
+        "environment": [f"{name}: {value}" for name, value in guest.VARIABLES.items()],
+    }
 
 
-def for_hosts(text: str, files_volume: str) -> str:
-    """The service has its files in that volume. The networks stay in the text, unused, for a move back."""
-    text = _NETWORKS_KEY.sub(rf"\1{_UNUSED}", for_one_machine(text))
-    volume = f"  {FILES_VOLUME}: {{ name: {files_volume}, external: true }}"
-    return _EMPTY_VOLUME.sub(rf"\g<0>{volume}\1", text)
+def for_cluster(text: str, spec: ClusterSpec, image: str | None) -> str:
+    """Leading to that cluster, with this image or else the service's own.
+
+    Over hosts the networks stay in the text, unused, for a move back.
+    """
+    text = former_lines.converted(_DISABLED_BY_0_3.sub(r"\1", text), entries(spec))
+    if spec.hosts:
+        text = _NETWORKS_KEY.sub(rf"\1{_UNUSED}", text)
+    else:
+        text = _with_value(_NETWORKS_KEY.sub(r"\1", text), _CLUSTER, spec.name)
+    for name, value in _labels(spec).items():
+        if name.startswith("io.haop."):
+            text = _with_value(text, re.compile(rf"""{name}: +["']?([\w.-]+)"""), value)
+    return _with_image(_with_files_volume(text, spec.application.endpoint_volume), image)
 
 
 def is_for_hosts(text: str) -> bool:
-    return bool(_FILES_VOLUME.search(text))
+    return bool(_FILES_VOLUME.search(text)) and not re.search(r"(?m)^networks:", text)
+
+
+def _labels(spec: ClusterSpec) -> dict[str, str]:
+    return guest.labels(spec.name, settings_checksum(spec))
+
+
+def _with_files_volume(text: str, name: str) -> str:
+    if _FILES_VOLUME.search(text):
+        return _with_value(text, _FILES_VOLUME, name)
+    return _EMPTY_VOLUME.sub(rf"\g<0>\1{guest.VOLUME}: {{ name: {name}, external: true }}\2", text)
+
+
+def _with_image(text: str, image: str | None) -> str:
+    """Neither a pull nor a build of the service may give the nodes' tag to another image."""
+    if not image:
+        return _IMAGE.sub("", text)
+    if (found := _IMAGE.search(text)) and found[1].strip("\"'\r") == image:
+        return text
+    keys = (f"image: {json.dumps(image)}", "pull_policy: missing", "build: !reset null")
+    return _FOLDER.sub(lambda line: line[0] + "".join(line[1] + key + line[2] for key in keys), _IMAGE.sub("", text))
+
+
+def _with_value(text: str, pattern: re.Pattern[str], value: str) -> str:
+    found = pattern.search(text)
+    return text[: found.start(1)] + value + text[found.end(1) :] if found else text

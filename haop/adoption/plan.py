@@ -11,7 +11,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application, dump, override, passwords, problems, record, renamed, rules
+from haop.adoption import application, dump, image, override, passwords, problems, record, renamed, rules
 from haop.adoption.container import connect_client
 from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark
 from haop.adoption.unfinished import outdated_folder
@@ -121,7 +121,8 @@ def plan(
     )
     adoption = rules.decide(old, server, choices, database, known)
     if in_place:
-        lines = override.plan(old, server, config, folder, name)
+        needed = image.for_lines(adoption.spec, image.of_service(config))
+        lines = override.plan(old, server, config, folder, adoption.spec, image=needed)
         adoption = replace(adoption, override=lines)
     _check_project(folder, adoption)
     return folder, _rehearsed(adoption, server, known, progress) if old.needs_dump else adoption

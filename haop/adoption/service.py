@@ -1,48 +1,101 @@
-"""Replaces the container of an adopted service where the old one cannot work any more."""
+"""Keeps the lines of an adopted service up to date, and replaces its container where the old one does not do."""
 
+from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
 
-from haop.adoption import application, findings, override, placeholder
+from haop.adoption import application, current_lines, findings, hand_over, override, placeholder
 from haop.adoption.container import connect_client
-from haop.adoption.record import Record
+from haop.adoption.record import Override, Record
 from haop.cluster import Cluster
-from haop.docker.containers import ADOPTED
+from haop.docker.containers import ADOPTED, GUEST
+from haop.endpoint import guest
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
 from haop.model.service import State
 from haop.operations import render
-from haop.project import GUEST_SERVICE_FILE, STATE, claims, identity, replacement
+from haop.project import STATE, claims, identity, replacement
 from haop.project.records import ADOPTION
 from haop.system import state_file
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
+
+
+def update_lines(cluster: Cluster, progress: Progress) -> bool:
+    """Rewrite the lines in the Compose file if they are outdated; returns whether they were."""
+    project = cluster.project
+    if not ((lines := hand_over.lines_of(project)) and (before := override.written(lines))):
+        return False
+    current = current_lines.of(project, lines)
+    if is_outdated := current.text != before:
+        current_lines.provide_volume(cluster, progress)
+        with progress.step(f"update haop's lines in {Path(lines.file).name}"):
+            override.update(current)
+    if current != lines:
+        hand_over.remember(project, current)
+    return is_outdated
 
 
 def renew(cluster: Cluster, progress: Progress) -> None:
-    """After a major upgrade its pg_dump is too old; after a rename it has the former name of its project."""
-    root = cluster.project.root
-    state = Record.read(root)
-    if not (state and state.done and (lines := state.override) and override.is_written(lines)):
+    """Replace a container of an earlier release, one with another version's pg_dump, or one of a renamed project."""
+    project = cluster.project
+    state = None if project.spec.hosts else Record.read(project.root)
+    if (state and not state.done) or not ((lines := hand_over.lines_of(project)) and override.is_written(lines)):
         return
+    has_new_lines = update_lines(cluster, progress)
     with connect_client() as docker:
         found = docker.of_service(lines)
-    if not found and replacement.pending(cluster.project):  # as after the loss of the machine
+    is_lost = not found and replacement.pending(project)  # as after the loss of the machine
+    if state and is_lost:
         start(cluster, progress)
-        placeholder.mark(cluster, state)
+    elif found and _needs_replacement(cluster, lines, found["Labels"], has_new_lines=has_new_lines):
+        with progress.step(f"replace the container of {lines.service}"):
+            _replace(cluster, lines, progress, is_running=found["State"] == "running")
+    if state and (is_lost or not state.is_marked):
+        placeholder.mark(cluster, replace(state, override=hand_over.lines_of(project)))
+
+
+def renew_on_follower(cluster: Cluster, progress: Progress) -> None:
+    """Create the container, so that a promotion only has to start it."""
+    if not ((lines := hand_over.lines_of(cluster.project)) and override.is_written(lines)):
         return
-    is_renamed = found and found["Labels"].get(ADOPTED) not in {None, lines.project.name}
-    if is_renamed or findings.has_outdated_clients(cluster):
-        with (
-            progress.step(f"replace the container of {lines.service}"),
-            claims.claim(cluster.project, [PrimaryEndpoint.name]),
-        ):
-            ENDPOINT.stop(cluster)
-            application.start(lines.project, lines.service)
+    current_lines.provide_volume(cluster, progress)
+    found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
+    if update_lines(cluster, progress) or not found or guest.SETTINGS not in found["Config"]["Labels"]:
+        with progress.step(f"create the service {lines.service}"):
+            if found and found["State"]["Running"]:
+                ENDPOINT.stop(cluster)
+                application.start(lines.project, lines.service)
+            else:
+                application.create(lines.project, lines.service)
+
+
+def _needs_replacement(cluster: Cluster, lines: Override, labels: Mapping[str, str], *, has_new_lines: bool) -> bool:
+    spec = cluster.project.spec
+    if GUEST not in labels:  # it was started without the lines; a finding says so
+        return False
+    if guest.SETTINGS not in labels or labels.get(ADOPTED) != lines.project.name:
+        return True
+    if spec.hosts:
+        return False
+    version = findings.clients_version(cluster)
+    return version < spec.postgres or (has_new_lines and version > spec.postgres)
+
+
+def _replace(cluster: Cluster, lines: Override, progress: Progress, *, is_running: bool) -> None:
+    if cluster.project.spec.hosts and not is_running:  # a spare copy of the application
+        application.create(lines.project, lines.service)
+        return
+    names = cluster.project.spec.application.sidecars
+    with claims.claim(cluster.project, names):
+        ENDPOINT.stop(cluster)
+        application.start(lines.project, lines.service)
+        for name in names:
             with suppress(HaopError):  # the next step reports a Docker that does not answer
-                cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new one
-            ENDPOINT.after_up(cluster, progress)
-    if not state.is_marked:
-        placeholder.mark(cluster, state)
+                cluster.runtime.containers(name).exists(name)  # finds the new one
+        ENDPOINT.after_up(cluster, progress)
 
 
 def start(cluster: Cluster, progress: Progress) -> None:
@@ -52,19 +105,19 @@ def start(cluster: Cluster, progress: Progress) -> None:
         return
     if cluster.runtime.state(name).state is not State.RUNNING:
         restore_files(cluster, progress)
+        with tolerated("haop's lines were not updated", HaopError, OSError):
+            update_lines(cluster, progress)
         with progress.step(f"start {state.override.service}"):
             application.start(state.override.project, state.override.service)
             cluster.runtime.containers(name).exists(name)  # finds the new container
 
 
 def restore_files(cluster: Cluster, progress: Progress) -> None:
-    """Write what Compose needs for the service, if that is lost or was overwritten from the other machine."""
+    """Write this machine's files again, if they were overwritten from the other machine."""
     project = cluster.project
-    is_overwritten = identity.is_peer(project.records, identity.id_in(project.root))
-    if is_overwritten or (project.is_applied and not (project.stack / GUEST_SERVICE_FILE).exists()):
-        render.write_stack(cluster, progress)
-    if not is_overwritten:
+    if not identity.is_peer(project.records, identity.id_in(project.root)):
         return
+    render.write_stack(cluster, progress)
     if not (path := project.records / ADOPTION).exists():  # 0.3.0 kept it only in the folder, and in the applied copy
         if not (content := cluster.runtime.applied_files().get(f"{STATE}/{ADOPTION}")):
             return

@@ -131,10 +131,10 @@ class Cluster:
         common = dict(self._common())
         if not self.deployment.has_guard:
             del common["node.sh"]  # the engine starts its servers
-        if guest := self.project.spec.application.hosts_endpoint:
+        if self.project.spec.application.hosts_endpoint:
             from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-            common |= rendering.guest(self.project.spec, self.sidecar(guest.name))
+            common |= rendering.guest()
         return {**common, **runtime_files}
 
     def _common(self) -> Mapping[str, str]:

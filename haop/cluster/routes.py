@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 # Its commit is flushed, and waits for the synchronous standbys, as any other does.
 _WRITE = "SELECT pg_catalog.pg_logical_emit_message(true, 'haop', 'a write of the application')"
-_PSQL = 'PGPORT=${PGPORT:-$HAOP_PORT} exec psql -XAtqw -c "$1"'
+_PSQL = 'PGPORT=${PGPORT:-${HAOP_PORT:-5432}} exec psql -XAtqw -c "$1"'
 _READY_SECONDS, _COMMIT_SECONDS = 15.0, 30
 
 

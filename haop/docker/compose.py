@@ -141,16 +141,25 @@ def pipe(sender: tuple[str, Sequence[str]], receiver: tuple[str, Sequence[str]])
     watch(("sh", "-c", " | ".join(commands)), lambda _line: None, environment=_environment() | {"DOCKER_CONTEXT": ""})
 
 
-def build(image: str, folder: Path, arguments: Mapping[str, str], report: Callable[[str], None]) -> None:
-    """Build an image before a Compose file names it.
+def build(
+    image: str,
+    folder: Path,
+    arguments: Mapping[str, str],
+    report: Callable[[str], None],
+    *,
+    stage: str | None = None,
+    engine: str | None = None,
+) -> None:
+    """Build an image that no Compose file names, on that engine or the default one.
 
     Raises:
         CommandFailed: with the last lines of its output.
     """
     options = [f"--build-arg={name}={value}" for name, value in arguments.items()]
+    options += [f"--target={stage}"] if stage else []
     argv = ("docker", "build", "--force-rm", "--tag", image, *options, str(folder))
     with _with_cause(report) as noting:
-        watch(argv, noting, environment=_environment())
+        watch(argv, noting, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
 
 
 @contextmanager

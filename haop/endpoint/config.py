@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
+from haop.endpoint import guest
 from haop.errors import Refused
 from haop.model import authentication
 from haop.model.config.endpoint import (
@@ -23,6 +24,7 @@ from haop.model.config.endpoint import (
     ProxySpec,
 )
 from haop.model.config.hosts import PROXY, REST_PORT_OFFSET, TUNNEL_PORT_OFFSET
+from haop.model.config.sections import max_connections
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
@@ -93,6 +95,22 @@ class PrimaryEndpoint(Sidecar):
         has_own_network = context.own_network or bool(self.guest_of)
         dockerfile = shipped("compose") / "endpoint" / "Dockerfile"
         bind_addresses = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
+        environment = {
+            "HAOP_SECRETS": "/run/secrets",
+            "HAOP_BINDIR": "",
+            "HAOP_LEADS_TO": self.leads_to,
+            "HAOP_BIND": EVERY_ADDRESS if has_own_network else " ".join(dict.fromkeys(bind_addresses)),
+            "HAOP_PORT": str(INNER_PORT if has_own_network else self.port),
+            "HAOP_ALLOW": " ".join(self.settings.allow),
+            "HAOP_CONNECTIONS": str(_connections(context.max_connections)),
+            "HAOP_WAIT": str(WAIT_SECONDS),
+            "HAOP_MONITOR_USER": context.secrets["MONITOR_USER"],
+            # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
+            "HAOP_SCRIPT": built("endpoint", *sources(*_SOURCES)),
+            **_environment_over_hosts(context),
+        }
+        if self.guest_of:
+            secrets["settings"] = guest.settings(environment)
         return Service(
             name=self.name,
             image=built("haop-endpoint", dockerfile, base=context.image),
@@ -110,20 +128,7 @@ class PrimaryEndpoint(Sidecar):
             port=self.port,
             listens_on=INNER_PORT,
             aliases=(self.alias,),
-            environment={
-                "HAOP_SECRETS": "/run/secrets",
-                "HAOP_BINDIR": "",
-                "HAOP_LEADS_TO": self.leads_to,
-                "HAOP_BIND": EVERY_ADDRESS if has_own_network else " ".join(dict.fromkeys(bind_addresses)),
-                "HAOP_PORT": str(INNER_PORT if has_own_network else self.port),
-                "HAOP_ALLOW": " ".join(self.settings.allow),
-                "HAOP_CONNECTIONS": str(_QUEUED_CONNECTIONS * (2 + context.max_connections // _QUEUED_CONNECTIONS)),
-                "HAOP_WAIT": str(WAIT_SECONDS),
-                "HAOP_MONITOR_USER": context.secrets["MONITOR_USER"],
-                # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
-                "HAOP_SCRIPT": built("endpoint", *sources(*_SOURCES)),
-                **_environment_over_hosts(context),
-            },
+            environment=environment,
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
         )
 
@@ -189,6 +194,13 @@ def to_primary(spec: ClusterSpec) -> list[str]:
     return [name for name, each in endpoints.items() if each.leads_to == "primary"]
 
 
+def settings_checksum(spec: ClusterSpec) -> str:
+    """Changes with what an endpoint reads only at its start."""
+    assert spec.endpoint
+    values = [*spec.endpoint.allow], _connections(max_connections(spec.parameters)), bool(spec.tunnel_hosts)
+    return built("endpoint", *sources(*_SOURCES), base=repr(values)).partition(":")[2]
+
+
 def is_published(spec: ClusterSpec) -> bool:
     """Whether there is an endpoint with a port on this machine, or on each host."""
     return bool(spec.endpoint and spec.endpoint.port)
@@ -214,6 +226,10 @@ def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
         hint = f"publish a port of {endpoint.service} in your Compose file, and set it under [endpoint] in haop.toml"
     other = "; for containers: --from network" if spec.deployment.has_service_network else ""
     raise Refused(f"the endpoint has no port{' for reads' if read else ''} on this machine", hint=hint + other)
+
+
+def _connections(of_server: int) -> int:
+    return _QUEUED_CONNECTIONS * (2 + of_server // _QUEUED_CONNECTIONS)
 
 
 def _secrets_over_hosts(context: SidecarContext) -> dict[str, str]:

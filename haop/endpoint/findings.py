@@ -69,7 +69,8 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterat
             hint=Hint(f"repair it: haop up; see why: {log}", "up"),
         )
     elif (service or endpoint.place) and _is_outdated(cluster, endpoint):
-        own = f"in the folder of your Compose file{where}: docker compose up --detach {service}"
+        force = " --force-recreate" if endpoint.place else ""  # `haop up` cannot change another machine's lines
+        own = f"in the folder of your Compose file{where}: docker compose up --detach{force} {service}"
         yield Finding(
             code="restart-needed",
             severity=Severity.INFO,

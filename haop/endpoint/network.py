@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from haop.cluster import Cluster
-from haop.endpoint import rehearsal
+from haop.endpoint import guest, rehearsal
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
-from haop.model.config.spec import ClusterSpec
+from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.project import CONFIG, Project, applied, load, moved
@@ -178,17 +178,23 @@ def _compose(cluster: Cluster, *arguments: str) -> None:
 
 def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
     from haop.docker.containers import ADOPTED
-    from haop.project.rendering import FILES_VOLUME
 
     project, name = cluster.project, _project(cluster.project.spec)
     nodes = [alias for alias in endpoint.aliases if alias != _POOLER]  # any of them may have been the primary
+    checksum = applied.digest({"settings": guest.settings(cluster.sidecar(PrimaryEndpoint.name).environment).encode()})
 
     def service(aliases: list[str], published: int, **variables: str) -> dict[str, Any]:
         return {
-            "extends": {"file": str(project.stack / "endpoint" / "service.yaml"), "service": "endpoint"},
+            "image": node_image(project.spec),
+            **guest.KEYS,
+            "volumes": [guest.MOUNT],
             "networks": {"default": {"aliases": aliases}},
-            "labels": {_NETWORK: endpoint.network, _FOLDER: str(project.root)},
-            "environment": {"HAOP_ADOPTED": name, **variables},
+            "labels": {
+                **guest.labels(project.spec.name, checksum),
+                _NETWORK: endpoint.network,
+                _FOLDER: str(project.root),
+            },
+            "environment": {**guest.VARIABLES, "HAOP_ADOPTED": name, **variables},
             "stop_grace_period": "5s",
             # A host has these ports in its own endpoint.
             "ports": [f"{endpoint.listen}:{published}:{INNER_PORT}"] if published and not _is_host(cluster) else [],
@@ -204,5 +210,5 @@ def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
         "name": name,
         "services": services,
         "networks": {"default": {"name": endpoint.network, "external": True}},
-        "volumes": {FILES_VOLUME: {"name": project.spec.application.endpoint_volume, "external": True}},
+        "volumes": {guest.VOLUME: {"name": project.spec.application.endpoint_volume, "external": True}},
     }

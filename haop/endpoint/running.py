@@ -8,7 +8,7 @@ from functools import partial
 from typing import TypeVar
 
 from haop.cluster import Cluster
-from haop.endpoint.config import ReplicaEndpoint, to_primary
+from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
 from haop.errors import HaopError
 from haop.model.service import State
 
@@ -48,9 +48,24 @@ def stopped_guests(cluster: Cluster) -> list[str]:
 
 
 def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
-    """Over hosts: write the files of the application's service; see `Guests.provide`."""
-    if endpoint := cluster.project.spec.application.hosts_endpoint:
+    """Fill the volume of the application's service; see `Guests.provide`. On one machine apply.sh does the most."""
+    application = cluster.project.spec.application
+    if endpoint := application.hosts_endpoint:
         cluster.runtime.guests.provide(cluster.sidecar(endpoint.name), only_here=only_here)
+    for name in application.sidecars:
+        from haop.docker import haproxy_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+        image = str(cluster.sidecar(name).image)
+        haproxy_volume.fill(cluster.runtime.containers(name), application.endpoint_volume, image)
+
+
+def has_service_files(cluster: Cluster) -> bool:
+    """Whether that volume is filled on this machine. HAProxy comes last."""
+    from haop.docker import haproxy_volume  # noqa: PLC0415 - see above
+
+    spec, runtime = cluster.project.spec, cluster.runtime
+    containers = runtime.guests.local if spec.hosts else runtime.containers(PrimaryEndpoint.name)
+    return haproxy_volume.is_filled(containers, spec.application.endpoint_volume)
 
 
 def on_each(endpoints: Sequence[Running], act: Callable[[Running], T]) -> list[T]:

@@ -84,7 +84,7 @@ def write(offer: Offer, place: Place, text: str, own: Relation) -> None:
     applied.restore(root, files)
     relation.write(root / STATE, own)
     if place.copy:
-        place.copy.write(root, place.name)
+        place.copy.write(root, specification(text))
     applied.restore(root, {CONFIG: text.encode()})
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from haop.adoption.service import renew_on_follower
 from haop.backup.config import archives
 from haop.cluster import Cluster
 from haop.cluster.feature import features
@@ -66,6 +67,8 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
         if cluster.engine.observe().standbys:
             primary_setup.remember(project, cluster.secrets)
             data_version.remember(project)
+        with tolerated("a promotion may fail to start the adopted service", HaopError, OSError):
+            renew_on_follower(cluster, progress)
         cluster.engine.save_discarded_wal()
         render.remember_programs(project.whole)
     return status.observe(cluster)

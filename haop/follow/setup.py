@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 
 from haop import __version__
-from haop.adoption import application
 from haop.adoption import copy as copies
 from haop.adoption.record import Record
 from haop.backup.config import archives
@@ -23,7 +22,7 @@ from haop.follow.feature import require_guard_service
 from haop.follow.files import Place
 from haop.follow.offer import Admission, Image, Offer, stamp
 from haop.follow.remote import Remote
-from haop.model import extends
+from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.server import Role
 from haop.model.service import Endpoint
@@ -129,7 +128,7 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
     Raises:
         HaopError: a step failed; the same command goes on from there.
     """
-    root, name = cluster.project.root, cluster.project.spec.nodes[0].name
+    name = cluster.project.spec.nodes[0].name
     with audited(cluster.project, "follow") as outcome:
         outcome.detail = chosen.remote.url
         cluster = cluster.edited(Edit(CONFIG, partial(_with_peer, source=chosen.place.source)))
@@ -145,12 +144,6 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
         else:
             cluster = cluster.edited(Edit(CONFIG, partial(files.with_image, name=image)))
         cluster, assessment = follower.turn_around(cluster, progress)
-        if (state := Record.read(root)) and state.override:
-            with (
-                tolerated("a promotion may fail to start the adopted service"),
-                progress.step(f"create the service {state.override.service}"),
-            ):
-                application.create(state.override.project, state.override.service)  # a promotion starts it
     return cluster, assessment
 
 
@@ -158,7 +151,7 @@ def _folder(start: Path, spec: ClusterSpec, original: Record | None) -> Path:
     """That of haop's project: an adopted application has it as a sub-folder."""
     if (start / CONFIG).exists():
         return start
-    if original and original.override and (named := extends.folder_in(original.override.text)):
+    if original and original.override and (named := named_folder.folder_in(original.override.text)):
         return start / PurePosixPath(named).name
     return start / spec.name if start.is_dir() and any(start.iterdir()) and not (start / STATE).is_dir() else start
 

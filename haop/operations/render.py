@@ -17,7 +17,7 @@ from pathlib import Path, PurePosixPath
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations import placement
-from haop.project import GUEST_SERVICE_FILE, Project, actor, applied, rendering
+from haop.project import Project, actor, applied, rendering
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
@@ -131,8 +131,8 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
                 folder.chmod(0o755)  # regardless of the umask: the services' users read them
         for name in changes.diffs:
             mode = 0o755 if name.endswith(".sh") else 0o644  # readable for the servers' user
-            # A file that a power cut has emptied is rendered again, but the owner's own Compose files need this one.
-            state_file.replace(project.stack / name, files[name], mode=mode, durable=name == GUEST_SERVICE_FILE)
+            # A file that a power cut has emptied is rendered again.
+            state_file.replace(project.stack / name, files[name], mode=mode, durable=False)
     # Also without a change: a checkout may have brought the files.
     if (digests := {name: _digest(text) for name, text in files.items()}) != _manifest(project):
         state_file.replace(project.state / _MANIFEST, json.dumps(digests))

@@ -8,9 +8,9 @@ from itertools import chain
 from pathlib import Path
 
 from haop.errors import Refused
-from haop.model import extends
+from haop.model import named_folder
 from haop.project import identity, records
-from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_SERVICE_FILE, NEXT, STACK, STATE
+from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_CLIENT, NEXT, STACK, STATE
 from haop.system import privileges
 
 
@@ -37,7 +37,7 @@ def find(start: Path) -> Path:
 
 def adopted_projects(application: Path) -> list[Path]:
     """The projects in an application's folder that have had its database service."""
-    traces = (f"{STACK}/{GUEST_SERVICE_FILE}", f"{STATE}/secrets/endpoint/passfile")  # a checkout leaves the second
+    traces = (f"{STACK}/{GUEST_CLIENT}", f"{STATE}/secrets/endpoint/passfile")  # a checkout leaves the second
     guests = (each for each in application.glob("*/") if any(os.path.isfile(each / name) for name in traces))  # noqa: PTH113 - it never raises
     return [*filter(is_project, guests)]
 
@@ -45,7 +45,7 @@ def adopted_projects(application: Path) -> list[Path]:
 def _named_by_compose_files(application: Path) -> Path | None:
     for file in sorted(application.glob("*.y*ml")):
         with suppress(OSError):
-            named = file.is_file() and extends.folder_in(file.read_text(errors="replace"))
+            named = file.is_file() and named_folder.folder_in(file.read_text(errors="replace"))
             if named and is_project(root := (application / named).resolve()):
                 return root
     return None

@@ -7,5 +7,5 @@ SALVAGE = "salvage"  # among the records: WAL that a rewind or a rebuild discard
 OWN_FOLDER = "folder.json"  # among the records: see `haop.project.own_folder`
 CURRENT, NEXT = ".current", ".new"  # see `haop.project.applied`
 APPLIED_CONFIGURATION = f"{APPLIED}/project/{CURRENT}"  # among the records
-GUEST_SERVICE_FILE = "endpoint/service.yaml"  # in STACK
+GUEST_CLIENT = "endpoint/client.sh"  # in STACK
 ID_KEY = "CLUSTER_ID"  # in ENV

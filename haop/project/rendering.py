@@ -21,6 +21,7 @@ from haop.model.settings import quorum
 from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
 from haop.project import Project
+from haop.project.names import GUEST_CLIENT
 from haop.project.placement import HOMES
 from haop.system.files import shipped
 
@@ -28,8 +29,6 @@ from haop.system.files import shipped
 _LOCALE = "--locale=C.UTF-8"
 _BUILTIN_PROVIDER = "--locale-provider=builtin --builtin-locale=C.UTF-8"
 _CHECKSUM = "\n# Checksum, which shows an edit: "
-_GUEST_FILES = ("endpoint/service.yaml", "endpoint/client.sh")
-FILES_VOLUME = "haop-files"  # in the application's Compose project
 _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 
@@ -117,7 +116,7 @@ def compose(
         "own_cgroup": project.placement.is_cgroupfs,
         "services": [service for service in services.values() if not service.is_guest],
         "guest": next((service for service in services.values() if service.is_guest), None),
-        "files_volume": None,
+        "endpoint_volume": spec.application.endpoint_volume,
         "places": endpoints,
         "session": settings.options(settings.session_settings(spec.postgres)),
         "database": spec.database,
@@ -129,17 +128,16 @@ def compose(
         "patroni": False,
     }
     names = ["compose.yaml", "apply.sh", "health.sh", "init_scripts.sh", "new_cluster.sh"]
-    names += _GUEST_FILES if spec.application.shares_machine else ()
+    names += [GUEST_CLIENT] if spec.application.shares_machine else ()
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
     files = _rendered(names, values)
     return {**{name: _signed(text) if name.endswith(".yaml") else text for name, text in files.items()}, **texts}
 
 
-def guest(spec: ClusterSpec, service: Service) -> dict[str, str]:
-    """The files of `stack/` with which an application's Compose project runs the endpoint of a cluster over hosts."""
-    files = _rendered(_GUEST_FILES, {"cluster": spec.name, "guest": service, "files_volume": FILES_VOLUME})
-    return files | {name: path.read_text(encoding="utf-8") for name, path in service.files.items()}
+def guest() -> dict[str, str]:
+    """The file of `stack/` that only the endpoint in an application's Compose project needs."""
+    return _rendered([GUEST_CLIENT], {})
 
 
 def is_unedited(text: str) -> bool:

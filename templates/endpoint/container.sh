@@ -1,6 +1,6 @@
 # --- In a container: root copies the secrets, then switches to the user of HAProxy.
 
-# In place of an adopted service, the secrets are in a folder that only root can enter. The password file is for psql in
+# In place of an adopted service, only root can read the secrets. The password file is for psql in
 # `docker compose exec`, as root or as postgres; HAProxy's user cannot read it.
 copy_secrets() {
     for file in nodes voters password ca.crt client.pem passfile stop_with_stack; do
@@ -25,15 +25,6 @@ link_clients() {
         ln -sf "${0%/*}/client.sh" "/usr/local/sbin/$program" || return 0
     done
 }
-
-# `docker compose run db COMMAND`, as with the image of the adopted service. For haop, this script runs as another user.
-if [ "$(id -u)" = 0 ] && [ "${1:-serve}" != serve ]; then
-    case $1 in -*) set -- postgres "$@" ;; esac
-    unset PGPASSFILE
-    PGOPTIONS=$own_options LC_ALL=$own_locale
-    umask 022
-    exec "$@"
-fi
 
 if [ "$(id -u)" = 0 ]; then
     # A second Compose project of the same files, as for tests, expects its own empty database, not this cluster.

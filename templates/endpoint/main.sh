@@ -2,9 +2,12 @@
 
 serve() {
     set -- "$(command -v haproxy || echo /usr/sbin/haproxy)"
-    # See the Dockerfile. The container of an earlier release may run this script, too.
-    if [ "$in_container" ] && [ -d /opt/haproxy ]; then set -- /opt/haproxy/haproxy --library-path /opt/haproxy/lib /opt/haproxy/program; fi
-    if [ ! -x "$1" ]; then log_line FATAL 'haproxy is missing: install its package' >&2; exit 78; fi
+    # In the image, or in the volume: see the Dockerfile. The container of an earlier release may have neither.
+    for own in /opt/haproxy "${0%/*}/.haproxy"; do
+        if [ "$in_container" ] && [ -d "$own" ]; then set -- "$own/haproxy" --library-path "$own/lib" "$own/program"; fi
+    done
+    if [ "$in_container" ]; then remedy='run haop up'; else remedy='install its package'; fi
+    if [ ! -x "$1" ]; then log_line FATAL "haproxy is missing: $remedy" >&2; exit 78; fi
     mkdir -p "$HAOP_STATE"
     end_watchers
     rm -f "$HAOP_STATE"/*

@@ -33,7 +33,7 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
     with Stack(folder, 17, "POSTGRES_USER: postgres, POSTGRES_PASSWORD: secret", login).running() as stack:
         before, app = stack.file.read_text(), stack.compose("ps", "--quiet", "app")
         shown = haop("adopt", "db", "--dry-run")
-        assert ("+     extends:" in shown.out, sorted(folder.iterdir())) == (True, [stack.file]), shown
+        assert ("+     entrypoint:" in shown.out, sorted(folder.iterdir())) == (True, [stack.file]), shown
 
         done = stack.adopt(haop)
         assert done.code == 0, done

@@ -104,7 +104,7 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
             assert leftovers(f"{stack.name}-ha") == []
 
         # Only the endpoint needs that folder.
-        stack.edit("    restart: always\n", "    restart: always\n    tmpfs: [/opt/haproxy]\n")
+        stack.edit("    restart: always\n", "    restart: always\n    tmpfs: [/etc/haop/endpoint/.haproxy]\n")
         stack.compose("up", "--detach", "--wait")
         started = docker("inspect", "--format", "{{.State.StartedAt}}", f"{stack.name}-db-1")
         refused = stack.adopt(haop)
@@ -112,7 +112,7 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         assert docker("inspect", "--format", "{{.State.StartedAt}}", f"{stack.name}-db-1") == started
         assert sorted(folder.iterdir()) == [stack.file]
         assert_as_before()
-        stack.edit("    tmpfs: [/opt/haproxy]\n", "")
+        stack.edit("    tmpfs: [/etc/haop/endpoint/.haproxy]\n", "")
         stack.compose("up", "--detach", "--wait")
 
         verify, carried, others = proof.verify, rules.carried_settings, []

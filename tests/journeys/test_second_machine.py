@@ -156,7 +156,7 @@ def seconds_of_pg_basebackup(first, second):
     config = "listen l\n bind :6000\n timeout connect 9s\n server s db1.replication:5432\n"
     haproxy = "/opt/haproxy/haproxy --library-path /opt/haproxy/lib /opt/haproxy/program"
     script = f'printf %s "$0" >/tmp/c; sleep 3; exec {haproxy} -f /tmp/c'
-    proxy = first.run("docker", "inspect", "--format={{.Config.Image}}", "miniflux-db-1")
+    proxy = first.run("docker", "inspect", "--format={{.Config.Image}}", f"{name}-endpoint-replica-1")
     first.run("docker", "run", "-d", "--name=plain", "-p6000:6000", "--entrypoint=sh", proxy, "-c", script, config)
     first.run("docker", "network", "connect", f"{name}-replication", "plain")
     time.sleep(5)

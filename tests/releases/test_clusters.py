@@ -17,6 +17,7 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import second_project
 from tests.compose import stacks
 from tests.compose.application import Stack
+from tests.compose.stacks import docker
 from tests.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.conftest import REQUIRED
 from tests.copies import assert_refused, copy_of
@@ -198,8 +199,20 @@ def test_an_adopted_stack_works_before_and_after_its_first_up(commit, folder):
         assert CURRENT.json(folder, "switchover", "--yes")["new_primary"] == "db2"
         assert stack.await_sql(ROWS) == "1000"
 
+        lines, service = folder / "compose.override.yaml", f"{stack.name}-db-1"
+        former = lines.read_text()
         CURRENT.run(folder, "up", "--yes")
+        (converted,) = json.loads(docker("inspect", service))
+        assert {mount["Type"] for mount in converted["Mounts"]} == {"volume"}
+        assert converted["Image"] == docker("inspect", "--format={{.Image}}", f"{stack.name}-ha-db1-1")
         stack.compose("up", "--detach", "--wait")
+        assert docker("inspect", "--format={{.Id}}", service) == converted["Id"], "a second interruption"
+
+        lines.write_text(former)  # as a checkout does
+        stack.compose("up", "--detach", "--wait")
+        assert stack.await_sql(ROWS) == "1000"
+        CURRENT.run(folder, "up")
+        assert "extends" not in lines.read_text()
         fail_over(stack)
         assert stack.await_sql(ROWS) == "1000"
         CURRENT.run(folder, "adopt", "--undo", "--yes")  # by the release's record of the adoption

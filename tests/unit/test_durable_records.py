@@ -107,9 +107,3 @@ def test_a_rendered_file_that_a_cut_has_emptied_is_written_again(folder, left):
     (path := cluster.project.stack / "node.sh").write_bytes(left)
     render.refresh(cluster)
     assert path.read_text() == cluster.stack()["node.sh"]
-
-
-def test_the_file_that_an_adopted_service_extends_is_durable(folder, flushed):
-    project = support.make_project(folder / "shop").project
-    render.write(project, {"endpoint/service.yaml": "services:"})
-    assert after_cut(flushed, project.root, project.stack / "endpoint/service.yaml") == b"services:"

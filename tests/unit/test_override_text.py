@@ -1,14 +1,20 @@
 """The lines of an adopted service mean the same without their comments."""
 
 import re
+from dataclasses import replace
 
 import pytest
+import yaml
 
 from haop import project
-from haop.adoption import override, override_text
+from haop.adoption import image, override, override_text
 from haop.adoption.record import ComposeProject, Override
-from haop.model import extends
+from haop.endpoint import guest
+from haop.model import named_folder
+from haop.model.config.spec import ClusterSpec
 from haop.project import rendering
+from tests.observed import haop_toml
+from tests.unit.test_hosts import document
 
 OVER_HOSTS_BY_0_3 = """\
 # >>> haop adopt
@@ -30,10 +36,53 @@ volumes:
 """
 
 
+ON_ONE_MACHINE_BY_0_3 = re.sub(
+    r"# (?=networks|haop-cluster)|  haop-files.*\n|haop move --back; ", "", OVER_HOSTS_BY_0_3
+).replace("hosts/", "haop/")
+FORMATTED_AND_EDITED = """\
+# >>> haop adopt
+services:
+    db:
+        extends:
+            {
+                file: 'haop/stack/endpoint/service.yaml',
+                service: endpoint,
+            }
+        restart: always
+        networks: [default, haop-cluster]
+        volumes:
+            - haop-empty:/data
+            - ./dumps:/dumps
+        labels:
+            io.haop.adopted: &adopted app
+        environment:
+            { HAOP_ADOPTED: *adopted, TZ: UTC }
+networks:
+    haop-cluster:
+        name: shop
+        external: true
+volumes:
+    haop-empty: {}
+# <<< haop adopt
+"""
+
+
+def spec(name="shop", *, over_hosts=False, endpoint="", image="postgres:17"):
+    hosts = document("h1", "h2", "h3", more=f'[compose]\nimage = "{image}"\n[endpoint]\nservice = "db"\n{endpoint}')
+    found = replace(ClusterSpec.from_toml(hosts), name=name)
+    return found if over_hosts else haop_toml(name=name, compose=found.compose, endpoint=found.endpoint)
+
+
 def rendered(folder="haop", cluster="shop"):
     values = {"service": "db", "project": "app", "mount": "/data", "variables": {}, "on_default": True, "is_new": True}
+    values |= {"keys": guest.KEYS, "entries": override_text.entries(spec(cluster))}
     frame = {"heading": override_text.heading(folder, "db"), "end": override_text.END}
-    return rendering.override({**values, **frame, "folder": folder, "cluster": cluster})
+    text = rendering.override({**values, **frame, "folder": folder, "cluster": cluster})
+    return override_text.for_cluster(text, spec(cluster), None)
+
+
+def converted(text, folder, cluster, image=None):
+    return override_text.with_folder(override_text.for_cluster(text, cluster, image), folder, "db")
 
 
 def written(folder, text):
@@ -63,26 +112,64 @@ def test_the_project_is_found_without_comments(tmp_path, name):
         ("extends:\n  file: my db/stack/endpoint/service.yaml\n", "my db"),
         ("extends: {file: 'it''s/stack/endpoint/service.yaml', service: endpoint}", "it's"),
         ('# extends: { file: "haop/stack/endpoint/service.yaml" }', None),
+        ("  x-haop-folder: my db # a remark\r\n", "my db"),
+        ("  x-haop-folder: 'it''s'", "it's"),
+        ("  # x-haop-folder: haop", None),
         ('extends: { file: "common.yaml" }', None),
     ],
 )
 def test_the_folder_is_read_in_each_style_of_yaml(text, folder):
-    assert extends.folder_in(text) == folder
+    assert named_folder.folder_in(text) == folder
 
 
 def test_changed_lines_equal_new_ones(tmp_path):
-    lines = written(tmp_path, override_text.with_cluster(rendered(), "shop-follower"))
+    lines = written(tmp_path, override_text.for_cluster(rendered(), spec("shop-follower"), None))
     assert override.rewrite(lines, tmp_path / "a$b").text == rendered("a$b", "shop-follower")
 
 
 @pytest.mark.parametrize("edit", [str, without_comments, lambda text: re.sub(r"\r?\n", "\r\n", text)])
-def test_a_move_back_restores_the_lines(tmp_path, edit):
+def test_a_move_back_restores_the_lines(edit):
     before = edit(rendered())
-    moved = override.converted(written(tmp_path, before), tmp_path / "hosts", "haop-endpoint-shop")
-    assert override_text.is_for_hosts(moved)
+    moved = converted(before, "hosts", spec("shop-hosts", over_hosts=True), "postgres:18")
+    assert (override_text.is_for_hosts(before), override_text.is_for_hosts(moved)) == (False, True)
+    assert "name: haop-endpoint-shop-hosts," in moved
     assert not re.search(r"(?m)^ *networks:", moved)
-    assert override.converted(written(tmp_path, edit(moved)), tmp_path / "haop", None) == before
+    assert converted(edit(moved), "haop", spec()) == before
 
 
-def test_a_move_back_restores_the_lines_of_an_earlier_release(tmp_path):
-    assert override.converted(written(tmp_path, OVER_HOSTS_BY_0_3), tmp_path / "haop", None) == rendered()
+@pytest.mark.parametrize("text", [OVER_HOSTS_BY_0_3, ON_ONE_MACHINE_BY_0_3], ids=["hosts", "one machine"])
+def test_converted_lines_of_an_earlier_release_equal_new_ones(text):
+    assert override_text.is_for_hosts(text) == (text is OVER_HOSTS_BY_0_3)
+    assert converted(text, "haop", spec()) == rendered()
+
+
+def test_conversion_keeps_the_edits_of_the_user_in_any_style():
+    found, new = (yaml.safe_load(text) for text in (converted(FORMATTED_AND_EDITED, "haop", spec()), rendered()))
+    service = new["services"]["db"]
+    service["restart"] = "always"
+    service["volumes"].append("./dumps:/dumps")
+    service["environment"] = {**guest.VARIABLES, "HAOP_ADOPTED": "app", "TZ": "UTC"}
+    assert found == new
+
+
+def test_the_lines_change_with_the_allowed_networks_so_that_compose_replaces_the_container():
+    assert converted(rendered(), "haop", spec()) == rendered()
+    assert converted(rendered(), "haop", spec(endpoint='allow = ["10.0.0.0/8"]')) != rendered()
+
+
+def test_other_mount_points_keep_the_volume_of_the_scripts():
+    text = override_text.with_mounts(override_text.with_mounts(rendered(), ["/a", "/b"]), ["/c"])
+    assert yaml.safe_load(text)["services"]["db"]["volumes"] == [guest.MOUNT, "haop-empty:/c"]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "declared", "is_named"),
+    [
+        (f"postgres:17@sha256:{'0' * 64}", "postgres:17", False),
+        ("haop-adopted-shop:01", None, False),
+        ("postgres:17", "postgres:16", True),
+        ("postgres:17", None, True),
+    ],
+)
+def test_the_lines_name_an_image_only_if_the_service_has_another_than_the_nodes(nodes, declared, is_named):
+    assert image.for_lines(spec(image=nodes), declared) == (nodes if is_named else None)

@@ -16,6 +16,7 @@ from haop.system import package, state_file
 
 APPLY = "haop_apply"  # no node can have an underscore in its name
 STACK_VOLUME, PROJECT_VOLUME = "haop_stack", "haop_project"
+_ENDPOINT_VOLUME, PRIVATE = "haop_endpoint", "private"  # of an adopted service; its folder of secrets
 PROJECT_FILES = "files.json"  # in PROJECT_VOLUME
 CHANGED = ".changed"  # in a volume of secrets; its time is that of their last change
 _SECRETS_SUFFIX = "_secrets"
@@ -72,9 +73,10 @@ def _parts(project: Project, hba: str) -> dict[str, Files]:
     if configuration := applied.staged(project):
         parts[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}
         parts["home/project"] = applied.for_guard(configuration)
-    for name in spec.application.sidecars:  # another Compose project cannot mount volumes that its files do not declare
+    for name in spec.application.sidecars:
         scripts = {path.removeprefix(f"{name}/"): each for path, each in stack.items() if path.startswith(f"{name}/")}
-        parts |= {"home/guest-scripts": scripts, "home/guest-secrets": secrets[name]}
+        parts[_ENDPOINT_VOLUME] = scripts | {f"{PRIVATE}/{path}": each for path, each in secrets[name].items()}
+        parts |= {"home/guest-scripts": scripts, "home/guest-secrets": secrets[name]}  # see apply.sh
     return parts
 
 
@@ -92,7 +94,8 @@ def _packed(parts: Mapping[str, Files]) -> bytes:
             for name, content in entries.items():
                 entry = tarfile.TarInfo(name)
                 entry.size = len(content)
-                entry.mode = 0o600 if part == "home/project" else 0o555 if name.endswith(".sh") else 0o444
+                is_private = part == "home/project" or name.startswith(f"{_ENDPOINT_VOLUME}/{PRIVATE}/")
+                entry.mode = 0o600 if is_private else 0o555 if name.endswith(".sh") else 0o444
                 archive.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()
 

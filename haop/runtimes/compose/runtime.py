@@ -482,7 +482,7 @@ class ComposeRuntime(Runtime):
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove containers and networks; with `volumes`, the volumes and the home. Needs no file of `stack/`."""
-        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.docker import helpers, orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         containers = self.stack.containers
         containers.check_all()
@@ -504,6 +504,8 @@ class ComposeRuntime(Runtime):
                 if not bundle.is_applied_volume(name):
                     report(f"the volume {self._volume(name)}")
                 orphans.remove(containers, self._spec.name, name)
+            if self._spec.application.shares_machine:
+                helpers.remove_volume(containers, self._spec.application.endpoint_volume)
             applied.delete(self.stack.project)
 
     def _names(self) -> Sequence[str]:

@@ -1,6 +1,6 @@
 """The endpoint as a service of an application's Compose project, on any host and on this machine.
 
-The application's project creates and removes those containers. haop keeps their scripts and secrets in a volume, so
+The application's project creates and removes those containers. haop keeps their files in a volume, so
 each copy of the application learns of new hosts and passwords, whoever runs `haop up`.
 """
 
@@ -10,10 +10,11 @@ from functools import cached_property, partial
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
-from haop.errors import HaopError, HostUnreachable
+from haop.errors import CommandFailed, HaopError, HostUnreachable
 from haop.model.config.spec import node_image
 from haop.model.service import Service
 from haop.project import Project
+from haop.runtimes.compose.bundle import PRIVATE
 from haop.runtimes.compose.scripts import run_script
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.stack import HostStack, on_each, packed
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
     from haop.docker.containers import Containers
 
 HERE = "this machine"
-_PRIVATE = "private"  # templates/endpoint/service.yaml.j2 has it, too
 _SCRIPT_SUFFIXES = {".sh", ".lua"}
 
 
@@ -40,20 +40,26 @@ class Guests:
 
         With `only_here`, just see to it that this machine has one: the folder may be older than what the hosts have.
         """
-        from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.docker import haproxy_volume, helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         folder = self._project.stack / PurePosixPath(str(service.script)).parent
         scripts = {each.name: each.read_bytes() for each in folder.iterdir() if each.suffix in _SCRIPT_SUFFIXES}
-        secrets = {f"{_PRIVATE}/{name}": text for name, text in service.secrets.items()}
+        secrets = {f"{PRIVATE}/{name}": text for name, text in service.secrets.items()}
         archives = packed(scripts, 0, 0o555), packed(secrets, 0)
+        volume = self._spec.application.endpoint_volume
 
         def write(containers: "Containers") -> None:
-            helpers.write_volume(containers, node_image(self._spec), self._spec.application.endpoint_volume, archives)
+            helpers.write_volume(containers, node_image(self._spec), volume, archives)
+            haproxy_volume.fill(containers, volume, str(service.image))
+
+        def write_on(stack: HostStack) -> None:
+            # The build of HAProxy needs a registry, and the host may never run the application.
+            with tolerated(f"the application's endpoint cannot start on {stack.host.name}", CommandFailed):
+                write(stack.containers)
 
         if not only_here:
-            on_each(self._stacks, lambda stack: write(stack.containers))
-        is_missing = only_here and not volumes.exists(self.local.client, self._spec.application.endpoint_volume)
-        if is_missing or self._has_own_volume():
+            on_each(self._stacks, write_on)
+        if (only_here and not haproxy_volume.is_filled(self.local, volume)) or self._has_own_volume():
             write(self.local)
 
     def states(self) -> Mapping[str, bool]:
