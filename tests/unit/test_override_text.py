@@ -68,7 +68,9 @@ volumes:
 
 
 def spec(name="shop", *, over_hosts=False, endpoint="", image="postgres:17"):
-    hosts = document("h1", "h2", "h3", more=f'[compose]\nimage = "{image}"\n[endpoint]\nservice = "db"\n{endpoint}')
+    hosts = document(
+        "h1", "h2", "h3", more=f'[compose]\nimage = "{image}"\n[endpoint]\nservice = "db"\nreplica_port = 0\n{endpoint}'
+    )
     found = replace(ClusterSpec.from_toml(hosts), name=name)
     return found if over_hosts else haop_toml(name=name, compose=found.compose, endpoint=found.endpoint)
 
