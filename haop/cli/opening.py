@@ -22,6 +22,7 @@ _ON_A_FOLLOWER = {
 }  # fmt: skip
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _HAS_WARNED = "haop.has_warned"  # there too
+_NAME_A_LOST_HOME = {"status", "doctor", "metrics", "report"}
 _STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}  # they write records, also beside another command
 
 
@@ -103,11 +104,14 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
 
 
 def enter_project(ctx: typer.Context) -> Path:
-    """The project's folder. Root switches to its owner, and prints that it does."""
+    """The project's folder. Root switches to its owner, and prints that it does. A lost home is filled again."""
     from haop import project
+    from haop.operations import lost_home
 
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())
+    if _command(ctx) not in _NAME_A_LOST_HOME:
+        lost_home.refill(root)
     return root
 
 

@@ -12,7 +12,7 @@ from typing import Protocol
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.project import SALVAGE, STATE, Project, locks, losses
-from haop.system import state_file
+from haop.system import mirror, state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -119,6 +119,7 @@ def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path,
                     losses.add_reported(project, losses.Loss(**json.loads(report.read_bytes())))
                 state_file.sync_folder(partial / name)
                 (partial / name).rename(target)
+            mirror.copy(target)
         if names:
             state_file.sync_folder(home)
             store.discard(node, names)

@@ -122,7 +122,10 @@ class Link:
             case "exchange":
                 return await asyncio.to_thread(self._exchange.answer, request)
             case "concede":
-                return await asyncio.to_thread(self._concede, int(request["term"]))
+                answer = await asyncio.to_thread(self._concede, int(request["term"]))
+                with tolerated("the new term is not in the mirror of the home yet", HaopError, TimeoutError):
+                    await asyncio.wait_for(self._ask_guard({"ask": "keep"}), INTERVAL_SECONDS)
+                return answer
             case "check" | "prepare" | "yield":
                 if request.get("must_follow"):
                     await asyncio.to_thread(self._require_route_back)

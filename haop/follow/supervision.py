@@ -34,13 +34,16 @@ _LOGICAL_SLOTS = "FROM pg_replication_slots WHERE slot_type = 'logical'"
 
 def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set; set it if the cluster has another role than that with which the guard started."""
-    project, settled = cluster.project, None
+    project, settled, kept = cluster.project, None, None
     (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
     with closing(socket.socket(socket.AF_UNIX)) as listener:
         listener.bind(str(path))
         listener.listen()
         listener.settimeout(_PAUSE_SECONDS)
         while not until.is_set() and (own := relation.read(project.records)):
+            if own != kept:
+                relation.keep(project.records)
+                kept = own
             if own != settled and _settle(cluster, own):
                 settled = own
             if own.stage is Stage.FOLLOWER:
@@ -133,6 +136,9 @@ def _serve(cluster: Cluster, connection: socket.socket) -> None:
 
 def _answer(cluster: Cluster, request: Mapping[str, Any]) -> Mapping[str, Any]:
     project, own = cluster.project, relation.read(cluster.project.records)
+    if request["ask"] == "keep":
+        relation.keep(project.records)
+        return {}
     if not own or own.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
         raise Refused("it does not take the writes", hint="see its state there: haop status")
     if running := locks.command(project):

@@ -44,7 +44,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
 from haop.project import CONFIG, applied, claims, guard_exit, guard_hold, intent, locks, records_of
-from haop.system import programs
+from haop.system import mirror, programs
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 from haop.unreplicated import statistics
@@ -93,6 +93,7 @@ class Guard:
         self._is_undecided = False
         self._is_service = own_container.is_service(cluster.project)
         self._version = applied.version(cluster.project)
+        self._home_stamp = own_container.home_stamp(cluster.project)
         is_pending = self._is_service and not own_container.is_in_effect(cluster.project)
         self._configuration_due = 0.0 if is_pending else math.inf
 
@@ -114,6 +115,8 @@ class Guard:
             failed_services.restart_until, self._cluster, until, self._problems, but=self._endpoints.names
         )
         run_supervised("failed services", restart, until, self._problems)
+        if self._cluster.project.records == self._cluster.project.home:
+            run_supervised("home", partial(self._keep_home, until), until, self._problems)
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
@@ -134,8 +137,18 @@ class Guard:
                 self._actions.report_problem("watch", error)
                 until.wait(TICK_SECONDS)
         until.set()
+        self._end()
+
+    def _end(self) -> None:
         if self._is_service:
             guard_exit.announce(self._cluster.project)
+        if copy := mirror.of(self._cluster.project.records):
+            copy.catch_up()
+
+    def _keep_home(self, until: threading.Event) -> None:
+        from haop.guard import home_keeper  # noqa: PLC0415 - a cluster of local processes needs no library of Docker
+
+        home_keeper.keep_until(self._cluster.project, until, is_service=self._is_service)
 
     def _sample_trends(self, until: threading.Event) -> None:
         """Runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover."""
@@ -204,6 +217,8 @@ class Guard:
 
     def _why_restart(self) -> str | None:
         project = self._cluster.project
+        if own_container.home_stamp(project) != self._home_stamp:
+            return "the cluster's home was removed or taken over"
         if applied.version(project) != self._version or own_container.has_new_owner(project):
             return "another configuration was applied"
         if self._probes.runtime_problem and docker_socket.is_replaced():

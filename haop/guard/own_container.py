@@ -22,6 +22,13 @@ def has_new_owner(project: Project) -> bool:
     return project.root.stat().st_uid != os.geteuid()
 
 
+def home_stamp(project: Project) -> int | None:
+    """Changes when the home is lost, also if a command has filled it again since."""
+    with suppress(OSError):
+        return (project.root / "name").stat().st_ctime_ns
+    return None
+
+
 def beat(seconds: float) -> None:
     """Tell the health check that the guard hangs, unless it calls this again within so many seconds."""
     with suppress(OSError):

@@ -116,7 +116,11 @@ def _complete(root: Path, files: applied.Files, name: str) -> Joined:
         if not os.access(root, os.W_OK):
             root.rmdir()
     written = applied.restore(root, files)
-    if (project := load_folder(root)).is_home_foreign:
+    if (project := load_folder(root)).records == project.state:
+        from haop.runtimes.compose import home  # noqa: PLC0415 - imports Docker's library, which is slow
+
+        home.refill(project)
+    if project.is_home_foreign:
         applied_volume.take_over(project, node_image(project.spec))
     migration.run(project)
     cluster = Cluster.of(wishes.read(load(root)).project)

@@ -20,7 +20,7 @@ from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
-from haop.operations import wishes
+from haop.operations import lost_home, wishes
 from haop.project import losses, relation, unfinished
 from haop.project.record_file import Damaged
 from haop.project.relation import Contact
@@ -104,6 +104,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         return assess_containers(spec, status, sidecars)
 
     of_records: _Parts = {
+        "the home": partial(lost_home.findings, cluster.project),
         "the runtime": services,
         "the record of operations": partial(unfinished.findings, cluster.project),
         "the record of losses": partial(losses.findings, cluster.project, silent_hosts),

@@ -116,7 +116,18 @@ class Project:
         """Whether the home belongs to another user, so that this one would not share the guard's locks."""
         if not (self.home and os.path.isdir(self.home)):  # noqa: PTH112 - it never raises
             return False
+        if self.records == self.state and os.access(self.home, os.X_OK, effective_ids=True):
+            return False  # it is lost, and Docker has created the folder for a mount
         return not os.access(self.home, os.W_OK, effective_ids=True)
+
+    @property
+    def is_home_lost(self) -> bool:
+        """Whether the cluster had a home, and something other than haop has removed it."""
+        if not self.home or os.path.isdir(self.home / records.APPLIED):  # noqa: PTH112 - it never raises
+            return False
+        if self.root == self.home:
+            return True
+        return records.linked_home(self.state) == self.home and not (self.is_home_closed or self.is_home_foreign)
 
     @property
     def applied(self) -> Path:

@@ -16,7 +16,7 @@ from typing import Any
 
 from haop.errors import DeadlineExceeded
 from haop.project import Project, actor, locks
-from haop.system import pids, state_file
+from haop.system import mirror, pids, state_file
 from haop.system.clock import SYSTEM_CLOCK, Moment, moment
 from haop.system.waiting import wait_until
 
@@ -70,7 +70,7 @@ def prepare(project: Project) -> None:
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
     """For the guard: whether it may act now. While the context is open no command moves the primary."""
-    if locks.holder(_queue_file(path := ACTING.path(project))):
+    if locks.holder(_queue_file(path := ACTING.path(project))) or project.is_home_lost:
         yield False
         return
     with locks.locked(project.records.parent, path, {"command": _GUARD}, keep_file=True) as acquired:
@@ -174,6 +174,8 @@ def await_promotion_allowed(project: Project) -> None:
 
 def reason(project: Project) -> str | None:
     """Why the guard may not act now; None if it may."""
+    if project.is_home_lost:
+        return "the cluster's home is missing"
     if pause := paused(project):
         return f"paused {pause.summary}"
     return f"`haop {running}` is running" if (running := command(project)) else None
@@ -258,6 +260,8 @@ def _restore_kept_pause(project: Project) -> None:
     with suppress(FileNotFoundError):
         _kept_pause_file(project).replace(_pause_file(project))
         state_file.sync_folder(_pause_file(project).parent)
+        mirror.follow(_pause_file(project))
+        mirror.follow(_kept_pause_file(project))
 
 
 def forget_kept_pause(project: Project) -> None:

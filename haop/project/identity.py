@@ -40,6 +40,8 @@ def records_of(root: Path) -> Path:
 
 
 def records_in(root: Path, home: Path | None) -> Path:
+    if root == home:  # also while it is lost: what the guard still writes must reach the mirror
+        return root
     return home if home and _is_in_use(home) else root / STATE
 
 

@@ -12,7 +12,7 @@ import os
 import struct
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from pathlib import Path
@@ -21,7 +21,7 @@ from typing import Any, Self
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.project import Project, actor
-from haop.system import pids, state_file
+from haop.system import mirror, pids, state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 _FLOCK = struct.Struct("hhqqi4x")  # struct flock of Linux: type, whence, start, length, process
@@ -115,7 +115,9 @@ def _take(project: Project, path: Path, command: str) -> Iterator[None]:
     with locked(project.records.parent, path, record) as acquired:
         if not acquired:
             raise _refusal(_read_holder(path), SYSTEM_CLOCK.now())
-        yield
+        copy = mirror.of(path)
+        with copy.in_use() if copy else nullcontext():
+            yield
 
 
 COMMAND = Reentrant("lock", _take)

@@ -15,7 +15,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from haop.project.record_file import Damaged, RecordFile
-from haop.system import state_file
+from haop.system import mirror, state_file
 
 FOLDER = "link"  # among the records
 # In it, the other machine's `haop.toml` and `.env`: the newest ones, and those that this machine has last taken over.
@@ -186,10 +186,17 @@ def update(records: Path, change: Callable[[Relation], Relation], *, absent: Rel
         os.close(descriptor)
 
 
+def keep(records: Path) -> None:
+    """Pass what the link has recorded on to the mirror, which the link must not reach: it is open to the network."""
+    if exists(records):
+        mirror.follow(_file(records).path)
+
+
 def forget(records: Path) -> None:
     """Remove the relation, with this machine's key."""
     shutil.rmtree(records / FOLDER)
     state_file.sync_folder(records)
+    mirror.follow(records / FOLDER)
 
 
 def contact(records: Path) -> Contact | None:

@@ -2,12 +2,15 @@
 
 haop must be able to record which nodes may be promoted even when the disk is full. So each file has a spare,
 `NAME.new`, with disk blocks already allocated: the next content is written there, then that file is renamed.
+A durable change also reaches the `mirror` of its folder.
 """
 
 import errno
 import os
 from contextlib import suppress
 from pathlib import Path
+
+from haop.system import mirror
 
 _RESERVED_BYTES = 4096  # one block of most file systems; a longer text needs free space
 
@@ -33,6 +36,7 @@ def replace(path: Path, content: str | bytes, *, mode: int = 0o644, durable: boo
         temporary.unlink(missing_ok=True)
     if durable:
         sync_folder(path.parent)
+        mirror.follow(path)
 
 
 def write(path: Path, text: str, *, mode: int = 0o644, durable: bool = True) -> None:
@@ -52,6 +56,7 @@ def write(path: Path, text: str, *, mode: int = 0o644, durable: bool = True) -> 
     temporary.replace(path)
     if durable:
         sync_folder(path.parent)
+        mirror.follow(path)
     with suppress(OSError):  # this content is written; only the next one may not fit
         reserve(path, mode=mode)
 
@@ -80,6 +85,7 @@ def remove(path: Path) -> None:
     with suppress(FileNotFoundError):
         path.unlink()
         sync_folder(path.parent)
+    mirror.follow(path)
 
 
 def is_blank(path: Path) -> bool:

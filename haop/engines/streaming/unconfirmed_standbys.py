@@ -16,7 +16,7 @@ from haop.model.lsn import Lsn
 from haop.model.promotion import Confirmations
 from haop.model.settings import ARCHIVE
 from haop.project import Project
-from haop.system import private_files, state_file
+from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 
@@ -160,10 +160,10 @@ def forget(project: Project) -> None:
         HaopError: it cannot be removed.
     """
     path = _path(project)
-    if not path.exists():
+    if not (path.exists() or project.is_home_lost):
         return
     try:
-        private_files.remove(path)
+        state_file.remove(path)
     except OSError as error:
         raise HaopError(
             f"cannot remove {path}: {error.strerror}", hint="check the owner and mode of its folder"

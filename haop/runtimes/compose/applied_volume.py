@@ -3,7 +3,7 @@
 import os
 
 from haop.project import CURRENT, Project, applied
-from haop.runtimes.compose.bundle import PROJECT_FILES, PROJECT_VOLUME
+from haop.runtimes.compose.bundle import PROJECT_FILES, PROJECT_VOLUME, RECORDS_VOLUME
 
 
 def clusters() -> list[str]:
@@ -26,18 +26,22 @@ def read(cluster: str) -> applied.Files:
 
 
 def take_over(project: Project, image: str) -> None:
-    """Give the cluster's home to this user."""
+    """Give the cluster's home and its mirror to this user."""
     from haop.docker.containers import Containers  # noqa: PLC0415 - see above
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - see above
 
+    assert project.home
+    containers, folders = Containers(project.spec.name, project.home.name), {str(project.home): "/home/cluster"}
+    if containers.volume_exists(RECORDS_VOLUME):
+        folders[f"{project.spec.name}_{RECORDS_VOLUME}"] = "/home/mirror"
     for _ in run_isolated(
-        Containers(project.spec.name, None),
+        containers,
         image,
-        ("chown", "-hR", f"{os.geteuid()}:{os.getegid()}", "/home/cluster"),
+        ("chown", "-hR", f"{os.geteuid()}:{os.getegid()}", *folders.values()),
         lambda _line: None,
         environment={},
         folders={},
-        writable={str(project.home): "/home/cluster"},
+        writable=folders,
         volumes_from=None,
         capabilities=("CHOWN", "DAC_OVERRIDE"),
         purpose="join",

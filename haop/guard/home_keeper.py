@@ -1,0 +1,21 @@
+"""The guard's thread that keeps the mirror of the cluster's home up to date, and completes a refill."""
+
+import threading
+
+from haop.project import Project
+from haop.runtimes.compose import home
+from haop.system import mirror
+
+_CHECK_SECONDS, _CHECKS_FOR_A_COPY = 1.0, 5
+
+
+def keep_until(project: Project, until: threading.Event, *, is_service: bool) -> None:
+    """A service exits when the home is lost, and `guard.sh` refills it: its mount of all homes may be gone, too."""
+    while not until.is_set():
+        home.complete_refill(project)
+        if copy := mirror.of(project.records):
+            copy.catch_up()
+            copy.prune()
+        for _ in range(_CHECKS_FOR_A_COPY):
+            if not until.wait(_CHECK_SECONDS) and not is_service and project.is_home_lost:
+                home.refill(project)

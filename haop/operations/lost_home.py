@@ -1,0 +1,30 @@
+"""A home that a boot or an operator has removed: commands fill it again, and `haop status` names it."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from haop.errors import BadConfiguration
+from haop.model.finding import Finding, Severity
+from haop.model.hint import only_up
+from haop.project import STATE, Project, identity, loading, records
+
+
+def refill(root: Path) -> None:
+    """Before a command reads the records. Docker is asked only if the folder's links lead to a home that is gone."""
+    if records.linked_home(root / STATE) and identity.records_of(root) == root / STATE:
+        with suppress(BadConfiguration):  # the command reports it
+            if (project := loading.load(root)).is_home_lost:
+                from haop.runtimes.compose import home  # noqa: PLC0415 - imports Docker's library, which is slow
+
+                home.refill(project)
+
+
+def findings(project: Project) -> Iterator[Finding]:
+    if project.is_home_lost:
+        yield Finding(
+            code="home-missing",
+            severity=Severity.WARNING,
+            message=f"the cluster's home {project.home} is missing: without its records there is no automatic failover",
+            hint=only_up("restore it"),
+        )

@@ -1,0 +1,97 @@
+"""The volume that mirrors the cluster's home, and the way back from it: see `templates/common/home.sh`."""
+
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from haop.docker import temporary, volume_folder
+from haop.docker.containers import Containers
+from haop.docker.engine import translate_errors
+from haop.errors import HaopError, Refused
+from haop.model.config.spec import node_image
+from haop.model.hint import Hint
+from haop.project import Project, records
+from haop.project.audit import record
+from haop.runtimes.compose import bundle
+from haop.runtimes.compose.bundle import RECORDS_VOLUME
+from haop.system import mirror
+from haop.system.files import shipped
+
+_MOUNT = Path("/", RECORDS_VOLUME)  # in the containers that have the volume
+_REFILLED = ".refilled"
+# Locks, spare files, and the log of a guard that is a process.
+_IGNORED = ("lock", "acting", "next", "promotion-held", "claims", "collecting", "*.new", "log", "log.*")
+_VOLATILE = ("state.json", "contact.json", "trends.json")
+_BUSY = 75
+_REFILL = f'await_commands -n || exit {_BUSY}\nif is_home_lost; then open_homes "$1"; fi\nrefill_home\n'
+
+
+def attach_mirror(project: Project) -> None:
+    """From here on the records that this process writes reach the volume. Docker is not asked before the first."""
+    if project.home:
+        find = partial(_find, project, project.home.name)
+        mirror.attach(mirror.Mirror(project.home, find, marker=records.APPLIED, ignored=_IGNORED, volatile=_VOLATILE))
+
+
+def refill(project: Project) -> None:
+    """Fill a lost home again. Without the volume, the cluster is new, deleted, or of an earlier release.
+
+    Raises:
+        Refused: a command that began before the loss is still running.
+    """
+    if not project.home:
+        return
+    containers = Containers(project.spec.name, project.home.name)
+    client = containers.client
+    with translate_errors(f"fill {project.home} again"):
+        if not containers.volume_exists(RECORDS_VOLUME):
+            return
+        if not containers.has_image(image := node_image(project.spec)):
+            client.pull(image)
+        functions = (shipped("templates") / "common" / "home.sh").read_text(encoding="utf-8")
+        argv = ("sh", "-euc", functions + _REFILL, "refill", bundle.owner_and_mode(Path(project.placement.socket)))
+        host = {
+            "binds": [f"{_volume(project)}:{_MOUNT}", f"{project.home.parent}:{project.home.parent}"],
+            "cap_drop": ["ALL"],
+            "cap_add": ["CHOWN", "DAC_OVERRIDE", "FOWNER"],
+            "security_opt": ["no-new-privileges:true", "label:disable"],
+        }
+        variables = {"HAOP_HOME": str(project.home)}
+        with temporary.container(client, image, argv, host, user="0", environment=variables) as container:
+            code, output = temporary.run(client, container)
+    if code == _BUSY:
+        raise Refused(f"{project.home} was lost while another command is running", hint="wait until that ends")
+    if code:
+        hint = Hint("remove the cause, then: haop up", "up")
+        raise HaopError(f"cannot fill {project.home} again: {output}", hint=hint)
+    complete_refill(project)
+
+
+def complete_refill(project: Project) -> None:
+    """Restart the services that mount a folder of the home: theirs is deleted, or had another owner at their start."""
+    if not (project.home and project.records == project.home and (project.home / _REFILLED).exists()):
+        return
+    spec = project.spec
+    containers = Containers(spec.name, project.home.name)
+    client = containers.client
+    with translate_errors("restart the services that use the home"):
+        for found in filter(None, map(containers.inspect, spec.sidecars.keys() - spec.application.sidecars)):
+            uses_home = any(Path(each["Source"]).is_relative_to(project.home) for each in found["Mounts"])
+            if uses_home and found["State"]["Running"]:
+                client.restart(found["Id"])
+    with suppress(FileNotFoundError):  # the guard and a command may both be here
+        (project.home / _REFILLED).rmdir()
+        record(project, "refill", f"{project.home} was lost; its records are back from the volume {_volume(project)}")
+
+
+def _find(project: Project, identity: str) -> Path | None:
+    if _MOUNT.is_mount():
+        return _MOUNT / identity
+    containers = Containers(project.spec.name, identity)
+    if not containers.volume_exists(RECORDS_VOLUME):
+        return None
+    return volume_folder.reach(containers, _volume(project), node_image(project.spec)) / identity
+
+
+def _volume(project: Project) -> str:
+    return f"{project.spec.name}_{RECORDS_VOLUME}"

@@ -1,0 +1,229 @@
+"""Keeps a second copy of a folder of records, from which that folder is filled again after its loss.
+
+`state_file` passes each durable change on before it returns, so a record is in the mirror before its writer acts on it.
+`catch_up` and `prune` follow all other changes. Writers take no lock: a suspended command must not delay a failover.
+"""
+
+import fcntl
+import os
+import shutil
+import stat
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from errno import ENOSPC
+from fnmatch import fnmatch
+from pathlib import Path
+
+from haop.errors import HaopError
+from haop.system.tolerance import tolerated
+
+_LARGE_BYTES, _FREE_BYTES = 2**20, 2**26  # a large file must leave room for the servers on that disk
+_REMOVAL_SECONDS = 2.0  # within which `rm -r` of the whole folder reaches its marker
+_OUTDATED = "the newest records would not survive the loss of the cluster's home"
+_attached: dict[Path, "Mirror"] = {}
+
+
+class Mirror:
+    """The copy of one folder.
+
+    Args:
+        folder: the original.
+        find: returns the folder of the copy, or None; it may be slow.
+        marker: a folder that each side has only while it is complete.
+        ignored: patterns of the names that are not copied.
+        volatile: names of files that change all the time, and are not flushed.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        find: Callable[[], Path | None],
+        *,
+        marker: str,
+        ignored: Sequence[str],
+        volatile: Sequence[str],
+    ) -> None:
+        self.folder = folder
+        self._find = find
+        self._marker = marker
+        self._ignored = (marker, ".*", *ignored)
+        self._volatile = volatile
+        self._found: Path | None = None
+        self._has_searched = False
+
+    def copy(self, path: Path) -> None:
+        """Make the copy of a file or folder what the original is, also if that is gone. Raises `OSError`."""
+        name = path.relative_to(self.folder)
+        if any(map(self._is_ignored, name.parts)) or not (target := self._target()):
+            return
+        if not os.path.lexists(path):
+            _cancel_others(target / name)
+            _remove(target / name)
+        for each in filter(Path.is_file, self._entries(path)):
+            copy = target / each.relative_to(self.folder)
+            try:
+                _replace_now(each, copy)
+            except OSError:
+                _remove(copy)  # a missing record counts as the worst case, an old one as true; it also frees a block
+                _replace_now(each, copy)
+
+    def catch_up(self) -> None:
+        """Copy the files that have changed in another way than through `state_file`."""
+        if not (self._is_whole(self.folder) and (target := self._target(again=True))):
+            return
+        for path in self._entries(self.folder):
+            copy = target / path.relative_to(self.folder)
+            with tolerated(_OUTDATED, OSError), suppress(FileNotFoundError):  # another writer has taken over
+                if path.is_dir():  # links lead to the empty ones, too
+                    _make_folder(path, copy)
+                elif _version(path) != _version(copy) and self._is_whole(self.folder):
+                    _replace(path, copy, flush=path.name not in self._volatile)
+
+    def prune(self) -> None:
+        """Remove the copies of what was removed, unless the whole folder is being removed."""
+        if not (self._is_whole(self.folder) and (target := self._target())):
+            return
+        originals = (self.folder / each.relative_to(target) for each in self._entries(target))
+        gone = [path for path in originals if not os.path.lexists(path)]
+        if gone:
+            time.sleep(_REMOVAL_SECONDS)
+        for path in gone:
+            if self._is_whole(self.folder):
+                follow(path)
+
+    @contextmanager
+    def in_use(self) -> Iterator[None]:
+        """For a command. Its locks are lost with the folder, so a refill waits for this one."""
+        self.catch_up()
+        with ExitStack() as opened:
+            opened.callback(self.prune)
+            opened.callback(self.catch_up)
+            if target := self._target():
+                with suppress(OSError):  # a refill is just ending
+                    descriptor = os.open(target / self._marker, os.O_RDONLY)
+                    opened.callback(os.close, descriptor)
+                    fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            yield
+
+    def _target(self, *, again: bool = False) -> Path | None:
+        if not self._is_whole(self._found) and (again or not self._has_searched):
+            with tolerated(_OUTDATED, HaopError, OSError):
+                self._found = self._find()
+            self._has_searched = True
+        return self._found if self._is_whole(self._found) else None
+
+    def _is_whole(self, folder: Path | None) -> bool:
+        return folder is not None and os.path.isdir(folder / self._marker)  # noqa: PTH112 - it never raises
+
+    def _is_ignored(self, name: str) -> bool:
+        return any(fnmatch(name, pattern) for pattern in self._ignored)
+
+    def _entries(self, path: Path) -> Iterator[Path]:
+        """Regular files and folders only: a service that may write one folder must not reach others by a link."""
+        with suppress(OSError):  # it was removed meanwhile
+            mode = path.lstat().st_mode
+            if stat.S_ISREG(mode) or stat.S_ISDIR(mode):
+                yield path
+            if stat.S_ISDIR(mode):
+                for each in path.iterdir():
+                    if not self._is_ignored(each.name):
+                        yield from self._entries(each)
+
+
+def attach(mirror: Mirror) -> None:
+    """From here on this process keeps that mirror."""
+    _attached.setdefault(mirror.folder, mirror)
+
+
+def of(path: Path) -> Mirror | None:
+    """The mirror that has this path."""
+    return next((_attached[each] for each in (path, *path.parents) if each in _attached), None)
+
+
+def copy(path: Path) -> None:
+    """Pass the change of a file or folder on to its mirror, if it has one. Raises `OSError`."""
+    if mirror := of(path):
+        mirror.copy(path)
+
+
+def follow(path: Path) -> None:
+    """As `copy`, but a full disk prevents nothing: the mirror then lacks the record."""
+    with tolerated(_OUTDATED, OSError):
+        copy(path)
+
+
+def _version(path: Path) -> tuple[int, int] | None:
+    with suppress(FileNotFoundError):
+        status = path.stat()
+        return status.st_size, status.st_mtime_ns
+    return None
+
+
+def _replace_now(source: Path, target: Path) -> None:
+    while source.exists():
+        _cancel_others(target)
+        try:
+            _replace(source, target, flush=True)
+        except FileNotFoundError:
+            if not target.parent.is_dir():  # else another writer has cancelled this one
+                raise
+        else:
+            return
+
+
+def _cancel_others(target: Path) -> None:
+    """Whoever may have read the former content has a temporary file, and must not rename it later."""
+    for temporary in target.parent.glob(f".{target.name}.*"):
+        temporary.unlink(missing_ok=True)
+
+
+def _replace(source: Path, target: Path, *, flush: bool) -> None:
+    _make_folder(source.parent, target.parent)
+    temporary = target.with_name(f".{target.name}.{os.urandom(6).hex()}")
+    try:
+        # In this order, for `_cancel_others`.
+        with temporary.open("xb") as new, open(source, "rb", opener=_open_itself) as old:
+            status = os.fstat(old.fileno())
+            if status.st_size > _LARGE_BYTES and shutil.disk_usage(target.parent).free < status.st_size + _FREE_BYTES:
+                raise OSError(ENOSPC, os.strerror(ENOSPC))
+            os.fchmod(new.fileno(), status.st_mode & 0o777)
+            shutil.copyfileobj(old, new)
+            new.flush()
+            os.utime(new.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
+            if flush:
+                os.fsync(new.fileno())
+        temporary.replace(target)
+    finally:
+        temporary.unlink(missing_ok=True)
+    if flush:
+        _flush(target.parent)
+
+
+def _open_itself(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK)
+
+
+def _make_folder(source: Path, target: Path) -> None:
+    if not target.is_dir():
+        _make_folder(source.parent, target.parent)
+        target.mkdir(exist_ok=True)
+        shutil.copymode(source, target)
+        _flush(target.parent)
+
+
+def _remove(path: Path) -> None:
+    with suppress(FileNotFoundError):
+        if path.is_dir():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
+        _flush(path.parent)
+
+
+def _flush(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,95 @@
+"""The mirror of a cluster's home, and the refill from it, on plain folders."""
+
+import errno
+import os
+import shutil
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from haop.guard.other_machine import OtherMachine
+from haop.project import applied, relation
+from haop.system import mirror, state_file
+from haop.system.files import shipped
+
+pytestmark = [pytest.mark.quick, pytest.mark.skipif(sys.platform != "linux", reason="only Linux has homes")]
+
+
+def shell(home, commands):
+    script = (shipped("templates") / "common" / "home.sh").read_text() + commands
+    variables = {"PATH": os.environ["PATH"], "HAOP_HOME": str(home), "HAOP_MIRRORS": str(home.parents[1] / "volume")}
+    return subprocess.run(("sh", "-euc", script), env=variables, check=False).returncode
+
+
+@pytest.fixture
+def home(tmp_path, monkeypatch):
+    monkeypatch.setattr(mirror, "_REMOVAL_SECONDS", 0)
+    home = tmp_path / "homes" / "0123"
+    for folder in (home / "applied", tmp_path / "volume" / "0123" / "applied"):
+        folder.mkdir(parents=True)
+    mirror.attach(
+        mirror.Mirror(home, lambda: tmp_path / "volume" / "0123", marker="applied", ignored=["*.new"], volatile=[])
+    )
+    return home
+
+
+def mirrored(home):
+    return applied.of_folder(home.parents[1] / "volume" / home.name)
+
+
+def test_a_lost_home_gets_back_what_was_written_last_and_nothing_that_was_removed(home):
+    for primary in ("db1", "db2"):
+        state_file.write(home / "guard" / "last", primary, mode=0o600)
+    state_file.replace(home / "guard" / "pause.json", "{}")
+    state_file.remove(home / "guard" / "pause.json")
+    relation.write(home, own := relation.Relation(stage=relation.Stage.YIELDED, peer="b", term=3))
+    shutil.rmtree(home)
+    (home / "link").mkdir(parents=True)  # as Docker does for a mount
+
+    assert shell(home, "await_commands -n; refill_home") == 0
+    assert (applied.of_folder(home / "guard"), relation.read(home)) == ({"last": b"db2"}, own)
+    assert [(home / name).stat().st_mode & 0o777 for name in (".", "link", "guard/last")] == [0o700, 0o700, 0o600]
+
+
+def test_the_removal_of_a_record_is_followed_but_not_that_of_the_home(home):
+    for name in ("a", "b"):
+        (home / name).write_text(name)
+    (home / "link").symlink_to(home / "a")
+    with mirror.of(home).in_use():
+        (home / "a").unlink()
+    assert mirrored(home) == {"b": b"b"}
+    with mirror.of(home).in_use():
+        shutil.rmtree(home)
+        assert shell(home, "await_commands -n") == 1
+    assert mirrored(home) == {"b": b"b"}
+
+
+def test_a_mirror_on_a_full_disk_lacks_a_record_rather_than_keep_an_old_one(home, monkeypatch):
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "full")
+
+    state_file.write(home / "behind.json", "db2 has everything")
+    monkeypatch.setattr(shutil, "copyfileobj", fail)
+    state_file.write(home / "behind.json", "db2 is behind")
+    assert mirrored(home) == {}
+    with pytest.raises(OSError, match="full"):
+        mirror.copy(home / "behind.json")
+
+
+def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
+    def overtaken(old, new):
+        monkeypatch.undo()
+        new.write(old.read())
+        state_file.write(home / "last", "db2")
+
+    (home / "last").write_text("db1")
+    monkeypatch.setattr(shutil, "copyfileobj", overtaken)
+    mirror.of(home).catch_up()
+    assert mirrored(home) == {"last": b"db2"}
+
+
+def test_a_guard_that_has_lost_its_relation_does_not_act(home):
+    project = SimpleNamespace(records=home, spec=SimpleNamespace(follows=False, has_link=True))
+    assert "is missing" in OtherMachine(project).why_wait()
