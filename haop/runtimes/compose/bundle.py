@@ -17,6 +17,7 @@ from haop.system import package, state_file
 APPLY = "haop_apply"  # no node can have an underscore in its name
 STACK_VOLUME, PROJECT_VOLUME = "haop_stack", "haop_project"
 _ENDPOINT_VOLUME, PRIVATE = "haop_endpoint", "private"  # of an adopted service; its folder of secrets
+RECORDS_VOLUME = "haop_records"  # the mirror of the home
 PROJECT_FILES = "files.json"  # in PROJECT_VOLUME
 CHANGED = ".changed"  # in a volume of secrets; its time is that of their last change
 _SECRETS_SUFFIX = "_secrets"
@@ -46,7 +47,7 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
     scripts = project.spec.compose.init_scripts
     variables = {
         "HAOP_BUNDLE": hashlib.sha256(content).hexdigest(),
-        "HAOP_DOCKER_SOCKET": _owner_and_mode(Path(project.placement.socket)),
+        "HAOP_DOCKER_SOCKET": owner_and_mode(Path(project.placement.socket)),
         "HAOP_INIT_SCRIPTS": _times(project.root / scripts) if scripts else "",
     }
     text = "".join(f"{name}={value}\n" for name, value in variables.items()).encode()
@@ -100,7 +101,7 @@ def _packed(parts: Mapping[str, Files]) -> bytes:
     return buffer.getvalue()
 
 
-def _owner_and_mode(socket: Path) -> str:
+def owner_and_mode(socket: Path) -> str:
     """Whoever may use Docker's socket may enter the homes."""
     try:
         status = socket.stat()

@@ -17,11 +17,11 @@ from haop.model.service import Service
 from haop.project import Project, applied, claims, guard_hold, locks, migration
 from haop.project.placement import HOMES, NotPlaced, Placement
 from haop.runtimes.base import Step
-from haop.runtimes.compose import bundle, logs, preflight
+from haop.runtimes.compose import bundle, home, logs, preflight
 from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
-from haop.system import state_file
+from haop.system import mirror, state_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -147,6 +147,9 @@ class ContainerCreator:
             )
         if not project.placement.no_home and project.records == project.state:
             raise _without_home(f"this machine and Docker do not have the same {HOMES}")
+        if copy := mirror.of(project.records):
+            copy.catch_up()  # the volume may be new
+        home.complete_refill(project)
         locks.COMMAND.follow(project)
         guard_hold.ACTING.follow(project)
         migration.gather(project)
@@ -270,6 +273,7 @@ class Stack:
         self.project = project
         self.spec = project.spec
         self.identity = identity
+        home.attach_mirror(project)
         self.data = PurePosixPath(project.spec.layout.data)
 
     @cached_property
