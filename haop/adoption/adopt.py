@@ -160,9 +160,6 @@ def _take_over(
     if lines := state.override:
         current_lines.provide_volume(cluster, progress)
         with progress.step(f"write {Path(lines.file).name}"):
-            if state.done and not override.is_written(lines):
-                lines = override.for_present_service(current_lines.of(cluster.project, lines), state.taken.volume)
-                state = replace(state, override=lines).save(folder)
             override.write(lines, state.taken.volume)
     if not is_first:  # `haop up` decides which node is the primary by now
         if lines:
@@ -193,11 +190,6 @@ def outages(assessment: status.Assessment) -> list[Finding]:
         for each in assessment.findings
         if each.code in _OUTAGES or (each.code, each.node) == ("addon-down", _ENDPOINT)
     ]
-
-
-def is_complete(state: Record) -> bool:
-    """Whether every step is done and the override is still in its file."""
-    return state.done and not state.released and (not state.override or override.is_written(state.override))
 
 
 def _write(folder: Path, adoption: Adoption) -> Record:

@@ -154,7 +154,7 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
             message=f"{missing or f'Compose was run without {file}'}: {started}; the cluster's data are unchanged",
             hint=Hint(f"write them again: haop adopt {service}", "adopt")
             if missing
-            else f"docker compose up --detach {service}",
+            else Hint(f"move haop's lines into a file of that start: haop adopt {service}", "adopt"),
         )
     elif missing:
         yield _note(

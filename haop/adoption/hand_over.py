@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from haop.adoption import application, current_lines, override
+from haop.adoption import application, current_lines, override, start
 from haop.adoption.container import connect_client
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
@@ -69,8 +69,8 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
     if not ((lines := lines_of(old.project)) and new.project.spec.application.hosts_endpoint):
         return
     record(new.project).write(planned := replace(lines, text=_text_for(new.project, lines)))
-    start = partial(application.run_beside, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
-    rehearsal.run(new, Endpoint(lines.service, lines.port), start, progress)
+    run = partial(application.run_beside, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
+    rehearsal.run(new, Endpoint(lines.service, lines.port), run, progress)
 
 
 def lead_to(cluster: Cluster, progress: Progress) -> None:
@@ -113,8 +113,7 @@ def join(cluster: Cluster, folder: Path) -> None:
     """
     if not ((service := cluster.project.spec.application.service) and (file := override.file_in(folder))):
         return
-    files = [] if override.default_file(folder) else [str(file)]  # none: those that Compose chooses
-    project = ComposeProject(name="", folder=str(folder), files=files)
+    project = ComposeProject(name="", folder=str(folder), files=start.files_with(file, folder))
     lines = Override(project=project, service=service, file=str(file), copy=None, text="")
     try:
         override.put(lines := replace(lines, text=_text_for(cluster.project, lines)), lines.text)

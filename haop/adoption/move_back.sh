@@ -52,6 +52,9 @@ if has_data "$moving"; then
     if [ -f pgdata ]; then rm pgdata; fi  # of node.sh
     mkdir -p "$BEFORE"
     touch "$BEFORE/$NOTE"
+    if grep -qs "^include '/ .*haop adopt" "$ADOPTED_BEFORE/postgresql.conf" && ! has_data "$ADOPTED_BEFORE"; then
+        rm -f "$ADOPTED_BEFORE/PG_VERSION" "$ADOPTED_BEFORE/postgresql.conf"  # of node.sh, too
+    fi
     for path in "$moving"/* "$moving"/.[!.]*; do
         if [ -e "$path" ] && [ "$path" != "$moving/PG_VERSION" ]; then mv "$path" "$BEFORE/"; fi
     done

@@ -1,7 +1,7 @@
 """The lines that make the endpoint a service of the application's Compose project.
 
-They go into a new override file. If Compose would not read a new one, they are appended to the last of the user's
-files as a YAML document of their own, which Compose merges like another file. The user's lines are unchanged.
+They are a new override file, or are appended to one of the user's files as a YAML document of their own, which Compose
+merges like another file. The user's lines are unchanged. `start.py` chooses the file.
 """
 
 import os
@@ -22,7 +22,6 @@ from haop.system import state_file
 
 _LINES = re.compile(rf"(?ms)^{override_text.BEGIN}\r?$.*?^{override_text.END}\r?$\n?".encode())
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-_SETS_COMPOSE_FILE = re.compile(rb"(?m)^\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 _INNER_PORT = 5432
 
 
@@ -35,7 +34,7 @@ def plan(
     *,
     image: str | None,
 ) -> Override:
-    """Render the override, and choose the file that it goes into.
+    """Render the lines; they have no file yet.
 
     Args:
         old: the container of a Compose service.
@@ -49,7 +48,6 @@ def plan(
     assert taken
     assert project
     assert old.service
-    new = _new_file(Path(project.folder), [Path(file) for file in project.files])
     variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
     if old.user == "postgres" and "PGUSER" not in old.environment:  # the role that psql had without -U
         variables["PGUSER"] = "postgres"
@@ -58,7 +56,6 @@ def plan(
         {
             "heading": override_text.heading(relative, old.service),
             "end": override_text.END,
-            "is_new": bool(new),
             "service": old.service,
             "cluster": spec.name,
             "keys": guest.KEYS,
@@ -70,14 +67,8 @@ def plan(
             "on_default": config.get("networks") == {"default": None},  # implicit; naming a network drops it
         }
     )
-    return Override(
-        project=replace(project, files=(*project.files, str(new))) if new else project,
-        service=old.service,
-        file=str(new or project.files[-1]),
-        text=override_text.for_cluster(text, spec, image),
-        # Not next to the original: the file may contain passwords, and git would not ignore the copy's name.
-        copy=None if new else str(folder / STATE / f"{Path(project.files[-1]).name}.before-haop"),
-    )
+    text = override_text.for_cluster(text, spec, image)
+    return Override(project=project, service=old.service, file="", copy=None, text=text)
 
 
 def default_file(folder: Path) -> Path | None:
@@ -85,15 +76,10 @@ def default_file(folder: Path) -> Path | None:
     return next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
 
 
-def _new_file(folder: Path, files: list[Path]) -> Path | None:
-    """A new override file that a plain `docker compose` would read; None if Compose would read no new file."""
-    default = default_file(folder)
-    overrides = [(folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES]
-    env = folder / ".env"
-    sets_compose_file = "COMPOSE_FILE" in os.environ or (env.is_file() and _SETS_COMPOSE_FILE.search(env.read_bytes()))
-    if not default or files != [default] or sets_compose_file or any(map(os.path.lexists, overrides)):
-        return None
-    return default.with_suffix(f".override{default.suffix}")
+def override_files(folder: Path) -> list[Path]:
+    """The files that a plain `docker compose` may read after that one."""
+    paths = ((folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES)
+    return [*filter(os.path.lexists, paths)]
 
 
 def is_written(override: Override) -> bool:
@@ -115,6 +101,38 @@ def write(override: Override, volume: str) -> None:
     except BaseException:
         remove(override)
         raise
+
+
+def move(old: Override, new: Override, volume: str) -> None:
+    """As `write`, and take the lines out of their former file. First that: Compose rejects them if it reads both."""
+    if not is_written(old) or old.file == new.file:
+        write(new, volume)
+        return
+    file = Path(old.file).resolve()
+    before = file.read_bytes()
+    remove(old)
+    try:
+        write(new, volume)
+    except BaseException:
+        _replace(file, before)
+        raise
+
+
+def located(override: Override, root: Path) -> Override:
+    """The lines as the folder has them, if it does: a checkout may have them in another file than the recorded one."""
+    folder, files = Path(override.project.folder), [*override.project.files]
+    if not is_written(override) and (file := file_in(folder)):
+        is_read = str(file) in files or file in override_files(folder)  # else it may be the user's backup of a file
+        if is_read:
+            copy = copy_path(str(file), root) if without_lines(file).strip() else None
+            override = replace(override, file=str(file), copy=copy)
+    files = [*dict.fromkeys([*(files or [str(default_file(folder))]), override.file])]
+    return replace(override, project=replace(override.project, files=files), text=written(override) or override.text)
+
+
+def copy_path(file: str, root: Path) -> str:
+    """Not next to the original: the file may contain passwords, and git would not ignore the copy's name."""
+    return str(root / STATE / f"{Path(file).name}.before-haop")
 
 
 def append(override: Override) -> None:
@@ -194,13 +212,9 @@ def _naming(text: str, override: Override, root: Path) -> str:
     return override_text.with_folder(text, folder, override.service)
 
 
-def for_present_service(override: Override, volume: str) -> Override:
-    """The lines, for a service that may have got another mount point or other networks since they were lost."""
-    config = application.service(override.project, override.service)
-    text = override_text.with_networks(override.text, on_default=config.get("networks") == {"default": None})
-    if mounts := mounts_of(config, volume):
-        text = override_text.with_mounts(text, [mount["target"] for mount in mounts])
-    return replace(override, text=text)
+def without_lines(file: Path) -> bytes:
+    """What the user has written in that file."""
+    return _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
 
 
 def service_without_lines(override: Override, private: Path) -> Mapping[str, Any]:
@@ -212,7 +226,7 @@ def service_without_lines(override: Override, private: Path) -> Mapping[str, Any
 def configuration_without_lines(override: Override, private: Path, *services: str) -> dict[str, Any]:
     """The merged configuration of the user's own files; `private` is a folder for a file with its secrets."""
     file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
-    text = _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
+    text = without_lines(file)
     chosen = dict.fromkeys([str(default_file(Path(override.project.folder))), override.file])  # by Compose
     files = [str(own) if each == override.file else each for each in override.project.files or chosen]
     with application.temporary(own, text.decode() if text.strip() else "services: {}"):

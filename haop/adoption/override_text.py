@@ -56,6 +56,13 @@ def with_mounts(text: str, targets: Sequence[str]) -> str:
     return _VOLUMES.sub(lambda _: ", ".join(map(json.dumps, mounts)), text)
 
 
+def as_further_document(text: str) -> str:
+    """To be appended to another YAML document."""
+    if re.search(r"(?m)^---", text):
+        return text
+    return re.sub(r"(?m)^(?!#)", "---\n", text, count=1)
+
+
 def with_networks(text: str, *, on_default: bool) -> str:
     """With or without the default network of the Compose project."""
     return _NETWORKS.sub(f"default, {NETWORK}" if on_default else NETWORK, text)

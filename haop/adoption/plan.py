@@ -6,12 +6,13 @@ For a version that is too old for a cluster, it pulls the new image and rehearse
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application, dump, image, override, passwords, problems, record, renamed, rules
+from haop.adoption import application, dump, image, override, passwords, problems, record, renamed, rules, start
 from haop.adoption.container import connect_client
 from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark
 from haop.adoption.unfinished import outdated_folder
@@ -24,10 +25,11 @@ from haop.model.hint import Hint
 from haop.operations import init
 from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
-from haop.project import CONFIG, env_file, load, rendering
+from haop.project import CONFIG, adopted_projects, env_file, load, rendering
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import NO_PROGRESS, Progress
 
+_IGNORES_ITSELF = "# This file too: a checkout of an older commit would remove it, and leave .env.\n.gitignore\n"
 _FIELD = r"(?:\\.|[^:\\])*"
 
 
@@ -36,6 +38,7 @@ class AdoptOptions:
     """The command-line options; haop chooses a default for None."""
 
     name: str | None = None
+    files: tuple[str, ...] = ()  # of --file, absolute
     nodes: int = 2
     first_port: int | None = None
     database: str | None = None
@@ -72,6 +75,7 @@ def plan(
                     f"start it: docker compose up --detach; for the other one: haop adopt {old.name} DIR", "adopt"
                 ),
             )
+        old = _with_files(old, options.files, in_place=in_place)
         name = options.name or (name_from(directory.resolve()) if directory else _name(old))
         folder = (base / (directory or name)).resolve()
         if (folder / CONFIG).exists():
@@ -121,11 +125,51 @@ def plan(
     )
     adoption = rules.decide(old, server, choices, database, known)
     if in_place:
-        needed = image.for_lines(adoption.spec, image.of_service(config))
-        lines = override.plan(old, server, config, folder, adoption.spec, image=needed)
-        adoption = replace(adoption, override=lines)
+        adoption = _with_lines(adoption, server, config, folder, options)
     _check_project(folder, adoption)
     return folder, _rehearsed(adoption, server, known, progress) if old.needs_dump else adoption
+
+
+def with_named_files(service: str, base: Path, names: Sequence[Path]) -> tuple[Path, tuple[str, ...]]:
+    """The folder of the Compose project, and the paths of --file.
+
+    As for Compose, it is the folder of the first file, unless the stack was started with `--project-directory`.
+
+    Raises:
+        Refused: a file does not exist.
+    """
+    paths = [(base / name).parent.resolve() / name.name for name in names]
+    if missing := [path for path in paths if not path.is_file()]:
+        raise Refused(f"there is no file {missing[0]}", hint="give -f as you give it to docker compose")
+    is_here = not paths or bool(adopted_projects(base))
+    if not is_here:
+        with connect_client() as docker, suppress(Refused):  # the plan reports a missing container
+            project = docker.find(service, base).project
+            is_here = project is not None and Path(project.folder).resolve() == base.resolve()
+    return base if is_here else paths[0].parent, tuple(dict.fromkeys(map(str, paths)))
+
+
+def _with_files(old: OldContainer, files: Sequence[str], *, in_place: bool) -> OldContainer:
+    if not files:
+        return old
+    if not (in_place and old.project):
+        hint = "name the service, without DIR, and give -f as you give it to docker compose"
+        raise Refused(f"-f is for a service that is adopted in its Compose project, and {old.name} is not", hint=hint)
+    return replace(old, project=start.with_files(old.project, files))
+
+
+def _with_lines(
+    adoption: Adoption, server: OldServer, config: Mapping[str, Any], folder: Path, options: AdoptOptions
+) -> Adoption:
+    old = adoption.container
+    needed = image.for_lines(adoption.spec, image.of_service(config))
+    lines = override.plan(old, server, config, folder, adoption.spec, image=needed)
+    if options.files and not override.mounts_of(config, adoption.taken.volume):
+        message = f"with these files, {old.service} does not mount {adoption.taken.volume}, which has its data"
+        raise Refused(message, hint="give -f as you give it to docker compose")
+    chosen = start.choose(lines, lines.project, adoption.taken.volume, folder, may_create=not options.files)
+    remarks = (*chosen.remarks, *adoption.remarks)
+    return replace(adoption, override=chosen.lines, start=chosen.command, remarks=remarks)
 
 
 def _require_local_files(old: OldContainer) -> None:
@@ -196,6 +240,8 @@ def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption
 def files(adoption: Adoption) -> dict[str, str]:
     """The files of the new project."""
     rendered = init.with_protection(rendering.project(adoption.spec), adoption.protection)
+    if adoption.override:
+        rendered[".gitignore"] += _IGNORES_ITSELF
     return {**rendered, ".env": env_file.with_values(rendered[".env"], adoption.environment)}
 
 

@@ -248,6 +248,15 @@ class Override:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Start:
+    """Where haop's lines go, and a command that starts the stack with them."""
+
+    lines: Override
+    command: str  # in the folder of the Compose project
+    remarks: tuple[Remark, ...]  # on other starts
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Dump:
     """An adoption by dump: the old volume is only read, and db1 gets a new one."""
 
@@ -271,6 +280,7 @@ class Adoption:
     remarks: tuple[Remark, ...]
     override: Override | None = None  # only for an in-place adoption
     dump: Dump | None = None
+    start: str | None = None  # the command of its `Start`
     protection: Protection = field(default_factory=Protection)
 
     @property

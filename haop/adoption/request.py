@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from shlex import quote
 
-from haop.adoption import adopt, afresh, put_back
+from haop.adoption import adopt, afresh, put_back, repair
 from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError
@@ -15,7 +15,7 @@ from haop.system.dialogue import Operator, on_interrupt
 
 
 def is_complete(plan: Adoption | Record) -> bool:
-    return isinstance(plan, Record) and adopt.is_complete(plan)
+    return isinstance(plan, Record) and plan.done and not plan.released
 
 
 def container_name(plan: Adoption | Record) -> str:
@@ -33,18 +33,30 @@ def run(root: Path, plan: Adoption | Record, passwords: Sequence[str], operator:
     question = f"Stop {container_name(plan)}{edit} and {verb} its data for db1 of the cluster in {root}?"
     if not isinstance(plan, Adoption) and plan.moved:
         question = f"The cluster in {root} has the data of {container_name(plan)}. Complete the adoption?"
-    if not isinstance(plan, Adoption) and plan.done and plan.override:
-        question = f"haop's lines are missing in {plan.override.file}. Write them again?"
-        if plan.dump:
-            operator.warn(f"what was written without them is in {plan.taken.volume}, and not in the cluster")
     operator.confirm(question)
     back = "haop adopt --undo" if plan.override else f"haop -C {quote(str(root))} adopt --undo"
     ways_on = f"to go on, run the same command again; to remove what it has made: {back}"
     with on_interrupt(operator.remark, lambda: ways_on):
         assessment = adopt.execute(root, plan, operator, passwords)
     _report(operator, assessment, "the data are in the cluster", "; to go back: haop adopt --undo")
-    start = "" if plan.override else f"cd {quote(str(root))} && "
+    folder = root.parent if plan.override else root
+    start = "" if folder == Path.cwd() else f"cd {quote(str(folder))} && "
     operator.remark(f"adopted; next: {start}haop status, then haop drill failover")
+
+
+def run_repair(plan: repair.Repair, operator: Operator) -> None:
+    """Ask, then let an adopted service lead to its cluster again.
+
+    Raises:
+        HaopError: the application cannot work.
+    """
+    lines = plan.start.lines
+    if plan.record.dump and (plan.is_replaced or not plan.is_written):
+        operator.warn(f"what was written without haop's lines is in {plan.record.taken.volume}, and not in the cluster")
+    operator.confirm(f"Start {lines.service} with haop's lines in {Path(lines.file).name}?")
+    if assessment := repair.execute(plan, operator):
+        _report(operator, assessment, "the data are in the cluster")
+    operator.remark(f"{lines.service} leads to the cluster again")
 
 
 def replace_data(cluster: Cluster, action: str, named: str | None, operator: Operator, *, dry_run: bool) -> None:

@@ -65,10 +65,10 @@ def join(folder: Path, name: str | None = None) -> Joined:
             _provide_service(Cluster.of(found), folder)
         return joined
     if found and not found.spec.deployment.in_containers:
-        return _complete(found.root, applied.of_folder(found.applied), found.spec.name)
+        return complete(found.root, applied.of_folder(found.applied), found.spec.name)
     name = found.spec.name if found else _choose(name, folder)
     is_taken = folder.is_dir() and any(folder.iterdir())
-    return _complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
+    return complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
 
 
 def _project(root: Path) -> Project:
@@ -102,7 +102,8 @@ def _choose(name: str | None, folder: Path) -> str:
     raise Refused(f"this machine has several clusters: {', '.join(clusters)}", hint="choose one: haop join --name NAME")
 
 
-def _complete(root: Path, files: applied.Files, name: str) -> Joined:
+def complete(root: Path, files: applied.Files, name: str) -> Joined:
+    """Write those of a cluster's applied files that exactly this folder lacks."""
     if not files:
         hint = Hint(
             f"restore {ENV} and .haop from a backup; or write a new {ENV} from {ENV}.example, then: haop up", "up"

@@ -82,6 +82,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         "mount": layout(spec.postgres).mount,
         "data": layout(spec.postgres, adopted=True).data,
         "adopted": list(spec.application.volumes),
+        "adopted_service": spec.application.service or "",
         "session": settings.options(settings.session_settings(spec.postgres)),
         "log_bytes": spec.local.log_bytes,
         "log_files": spec.local.log_files,

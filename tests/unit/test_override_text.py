@@ -76,7 +76,7 @@ def spec(name="shop", *, over_hosts=False, endpoint="", image="postgres:17"):
 
 
 def rendered(folder="haop", cluster="shop"):
-    values = {"service": "db", "project": "app", "mount": "/data", "variables": {}, "on_default": True, "is_new": True}
+    values = {"service": "db", "project": "app", "mount": "/data", "variables": {}, "on_default": True}
     values |= {"keys": guest.KEYS, "entries": override_text.entries(spec(cluster))}
     frame = {"heading": override_text.heading(folder, "db"), "end": override_text.END}
     text = rendering.override({**values, **frame, "folder": folder, "cluster": cluster})

@@ -2,7 +2,7 @@
 
 import sys
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -14,6 +14,9 @@ from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, 
 from haop.cli.output import Result, show
 from haop.errors import Refused
 from haop.model.hint import Hint
+
+if TYPE_CHECKING:
+    from haop.adoption.repair import Repair
 
 _NODES = 2
 
@@ -28,6 +31,10 @@ def adopt(
         str | None, typer.Argument(metavar="CONTAINER", help="Compose service, container or volume.")
     ] = None,
     directory: Annotated[Path | None, typer.Argument(metavar="[DIR]", help="Project folder; default: NAME-ha.")] = None,
+    file: Annotated[
+        list[Path] | None,
+        typer.Option("--file", "-f", metavar="FILE", help="Compose file that you start the stack with; repeatable."),
+    ] = None,
     name: Annotated[str | None, typer.Option(help="Name of the cluster; default: the folder's name.")] = None,
     nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = _NODES,
     first_port: Annotated[
@@ -72,6 +79,9 @@ def adopt(
     and exits with code 2. On a terminal, and without --yes, it also asks for a folder for backups, for an address for
     alerts, and whether the nodes shall stop with your stack.
 
+    Compose reads no override file with -f. If you give that option, or a script of the folder has it, haop appends its
+    lines to a file that is read. For a service that is adopted, the command restores haop's lines and folder.
+
     PostgreSQL 9.6 to 14 is copied into a newer version, by a dump. haop rehearses that first, also with --dry-run, and
     says how long the database will be unavailable. The old volume is only read; --undo returns to it, without the
     writes since. From 15 on, --undo keeps all data.
@@ -80,6 +90,7 @@ def adopt(
     Examples:
       haop adopt db --dry-run
       haop adopt db --backup /mnt/backups/shop
+      haop adopt db -f compose.yaml -f production.yaml
       haop adopt db --nodes 3
       haop adopt db --postgres 17
       haop adopt shop-db-1 ha --yes --json
@@ -90,7 +101,7 @@ def adopt(
     actions = {"--undo": undo, "--use-files": use_files, "--discard-files": discard_files, "--afresh": afresh}
     if chosen := [action for action, is_given in actions.items() if is_given]:
         settings = (directory, name, first_port, database, passfile, postgres, image, backup, stop_with_stack)
-        _require_alone(chosen, has_settings=nodes != _NODES or any(each is not None for each in settings))
+        _require_alone(chosen, has_settings=bool(file) or nodes != _NODES or any(each is not None for each in settings))
         _require_project(ctx, "nothing to undo: " if undo else "")
         if undo:
             _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
@@ -99,16 +110,21 @@ def adopt(
         return
     if not container:
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
+    from haop.adoption import lost_folder, repair, request
     from haop.adoption import plan as planning
-    from haop.adoption import request
-    from haop.adoption.record import Adoption
+    from haop.adoption.record import Adoption, Record
     from haop.cli.output import adopt as results
 
-    become_owner((folder(ctx) / (directory or "")).resolve())
+    base, files = planning.with_named_files(container, folder(ctx), file or ())
+    become_owner((base / (directory or "")).resolve())
+    if not directory and (lost := lost_folder.find(container, base)):
+        _repair(repair.plan(lost.root, lost.record, files, lost), dry_run=dry_run, yes=yes, as_json=as_json)
+        return
     may_ask = not (yes or dry_run or as_json)
     passwords = planning.read_passfile(passfile) if passfile else ()
     options = planning.AdoptOptions(
         name=name,
+        files=files,
         nodes=nodes,
         first_port=first_port,
         database=database,
@@ -118,7 +134,10 @@ def adopt(
         stop_with_stack=stop_with_stack,
         ask_to_stop_with_stack=lambda: may_ask and _ask_to_stop_with_stack(),
     )
-    root, plan = planning.plan(container, folder(ctx), directory, options, Terminal())
+    root, plan = planning.plan(container, base, directory, options, Terminal())
+    if isinstance(plan, Record) and plan.override and request.is_complete(plan):
+        _repair(repair.plan(root, plan, files), dry_run=dry_run, yes=yes, as_json=as_json)
+        return
     if isinstance(plan, Adoption):
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask)
         plan = planning.with_protection(plan, protection)
@@ -127,6 +146,16 @@ def adopt(
     if not (dry_run or is_done):
         request.run(root, plan, passwords, Terminal(yes))
     show(results.adopted(root, plan, done=is_done or not dry_run), as_json)
+
+
+def _repair(plan: "Repair", *, dry_run: bool, yes: bool, as_json: bool) -> None:
+    from haop.adoption import request
+    from haop.cli.output import adopt as results
+
+    show(results.repair_plan(plan), as_json)
+    if plan.problem and not dry_run:
+        request.run_repair(plan, Terminal(yes))
+    show(results.repaired(plan, done=not (plan.problem and dry_run)), as_json)
 
 
 def _require_alone(actions: list[str], *, has_settings: bool) -> None:

@@ -1,11 +1,12 @@
 """The plans and results of `haop adopt`. Pure."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption.record import Adoption, Override, Record
+from haop.adoption.record import Adoption, Override, Record, Remark
+from haop.adoption.repair import Repair
 from haop.adoption.request import container_name
 from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.cli.output import Result
@@ -28,7 +29,27 @@ def planned(plan: Adoption | Record, named_alone: str | None) -> Result:
     return Result(lines)
 
 
+def repair_plan(repair: Repair) -> Result:
+    lines = _resume_lines(repair.record)
+    if repair.problem:
+        service = repair.start.lines.service
+        lines = [f"{service} has a cluster, but {repair.problem}", "", *_numbered(_repair_steps(repair)), ""]
+    if repair.start.remarks:
+        lines += [*_notes(repair.start.remarks), ""]
+    return Result([*lines, f"start the stack with: {repair.start.command}", ""])
+
+
+def repaired(repair: Repair, *, done: bool) -> Result:
+    document = _document(repair.root, replace(repair.record, override=repair.start.lines), done=done)
+    remarks = [asdict(remark) for remark in repair.start.remarks]
+    return Result(document={**document, "start": repair.start.command, "remarks": remarks})
+
+
 def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
+    return Result(document=_document(root, plan, done=done))
+
+
+def _document(root: Path, plan: Adoption | Record, *, done: bool) -> dict[str, Any]:
     """The plan as JSON, without secrets."""
     document: dict[str, Any] = {
         "schema": "haop.adopt/1",
@@ -38,6 +59,7 @@ def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
         "volume": asdict(plan.taken),
         "undo": plan.undo,
         "override": None,
+        "start": None,
         "dump": None,
     }
     if plan.override:
@@ -57,8 +79,9 @@ def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
             "parameters": shown_settings(spec),
             "passwords": [account.name for account in plan.accounts],
             "remarks": [asdict(remark) for remark in plan.remarks],
+            "start": plan.start,
         }
-    return Result(document=document)
+    return document
 
 
 def undo_plan(project: Project, record: Record, lost: str | None) -> Result:
@@ -94,7 +117,11 @@ def _plan_lines(plan: Adoption) -> list[str]:
     if kept := [f"{key} = {value}" for key, value in settings.items() if PLAIN_DEFAULTS.get(key) != value]:
         lines += [f"settings kept: {', '.join(kept)}", ""]
     if plan.remarks:
-        lines += [*_notes(plan), ""]
+        lines += [*_notes(plan.remarks), ""]
+    if plan.start:
+        lines.append(f"start the stack with: {plan.start}")
+    if plan.override and not plan.override.copy:
+        lines.append("if you start it with -f, give haop adopt the same -f")
     return [*lines, _way_back(plan), ""]
 
 
@@ -161,13 +188,24 @@ def _added_lines(override: Override) -> Iterator[str]:
         yield f"  + {line}"
 
 
-def _notes(plan: Adoption) -> Iterator[str]:
+def _notes(remarks: Iterable[Remark]) -> Iterator[str]:
     yield "notes:"
-    for remark in plan.remarks:
+    for remark in remarks:
         note = f"  - {remark.code}: {remark.message}"
         if remark.hint:
             note += f"\n      {remark.hint}"
         yield note
+
+
+def _repair_steps(repair: Repair) -> Iterator[str]:
+    old, new = Path(repair.present.file), Path(repair.start.lines.file)
+    if repair.lost:
+        yield f"write the files that {repair.root.name} lacks, as the last haop up has applied them"
+    if not repair.is_written:
+        yield f"write haop's lines into {new.name}"
+    elif old != new:
+        yield f"move haop's lines from {old.name} to the end of {new.name}"
+    yield f"start {repair.start.lines.service} and the cluster"
 
 
 def _undo_steps(project: Project, record: Record) -> Iterator[str]:

@@ -56,6 +56,13 @@ prevent_initdb() {
     done
 }
 
+# A service that starts without haop's lines logs only what PostgreSQL says, such as the name of a file that it misses.
+explain_failed_start() {
+    if [ -z "$service" ] || [ -z "$former" ] || has_data "$former" || [ -e "$former/postgresql.conf" ]; then return; fi
+    echo "no data here: see $note, or run haop status" >"$former/PG_VERSION" &&
+        echo "include '/ this service was started without the lines of haop; run: haop adopt $service'" >"$former/postgresql.conf"
+}
+
 examine() {
     if ! is_put_back; then return; fi
     mkdir -p "${data%/*}"
@@ -74,5 +81,6 @@ start() {
     count_start
     write_note || true  # a full disk must not prevent the start
     prevent_initdb
+    explain_failed_start || true
     rm -f "$place/INCOMPLETE.txt"
 }

@@ -1,0 +1,62 @@
+"""Finds the cluster of an adopted service whose folder has lost haop's files, as after `git clean`."""
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from haop.adoption.container import connect_client
+from haop.adoption.record import Record
+from haop.errors import Refused
+from haop.model.named_folder import folder_in
+from haop.operations.init import name_from
+from haop.project import CONFIG, ENV, STATE, applied
+from haop.project.records import ADOPTION
+from haop.runtimes.compose import applied_volume
+from haop.system.tolerance import tolerated
+
+_RECORD = f"{STATE}/{ADOPTION}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostFolder:
+    """What the cluster's applied copy has of it."""
+
+    root: Path
+    cluster: str
+    record: Record
+    files: applied.Files = field(repr=False)
+
+
+def find(service: str, folder: Path) -> LostFolder | None:
+    """None unless the service of the Compose project in that folder was adopted, and files of haop are missing."""
+    if any(_is_whole(config.parent) for config in folder.glob(f"*/{CONFIG}")):
+        return None
+    for cluster in _candidates(service, folder):
+        with tolerated(f"the cluster {cluster} was not examined"):
+            files = applied_volume.read(cluster)
+            record = Record.parse(files.get(_RECORD, b"").decode())
+            if not (record and record.done and (lines := record.override)):
+                continue
+            if lines.service == service and Path(lines.project.folder).resolve() == folder.resolve():
+                root = folder / (folder_in(lines.text) or cluster)
+                return LostFolder(root=root.resolve(), cluster=cluster, record=record, files=files)
+    return None
+
+
+def _is_whole(root: Path) -> bool:
+    return (root / ENV).exists() and (root / _RECORD).exists()
+
+
+def _candidates(service: str, folder: Path) -> list[str]:
+    """Reading a cluster takes a container, so the likely ones come first, and a first adoption reads none."""
+    name = folder.resolve().name
+    with connect_client() as docker, suppress(Refused):  # no container, or none whose server answers
+        old = docker.find(service, folder)
+        if old.project and Path(old.project.folder).resolve() == folder.resolve():
+            name = old.project.name
+            # After an adoption by dump, the old server can still run on its volume.
+            if old.running and old.version and not (old.managed_by_haop or old.needs_dump):
+                docker.query_server(old)
+                return []
+    prefix = name_from(Path(name))
+    return sorted(applied_volume.clusters(), key=lambda cluster: not cluster.startswith(prefix))

@@ -1,0 +1,139 @@
+"""`haop adopt` for an adopted service: restores haop's folder and lines, and lets the service lead to the cluster."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from haop.adoption import adopt, application, current_lines, hand_over, override, start
+from haop.adoption.container import connect_client
+from haop.adoption.lost_folder import LostFolder
+from haop.adoption.record import OldContainer, Override, Record, Start
+from haop.cluster import Cluster
+from haop.errors import Refused
+from haop.operations import join, status
+from haop.operations.apply import apply
+from haop.project import CONFIG, Project, audit, load, locks, migration, moved, unfinished
+from haop.system.programs import defer_signals
+from haop.system.progress import Progress
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Repair:
+    """What an adopted service lacks."""
+
+    root: Path
+    record: Record
+    lost: LostFolder | None
+    files: Sequence[str]  # of --file
+    present: Override  # where the lines are, or were
+    is_written: bool
+    start: Start
+    is_replaced: bool  # its container was created without the lines
+    problem: str | None  # None: there is nothing to do
+
+
+def plan(root: Path, record: Record, files: Sequence[str], lost: LostFolder | None = None) -> Repair:
+    """Changes nothing.
+
+    Raises:
+        Refused: Compose cannot read the files, or the cluster has moved to a folder that is gone.
+    """
+    assert record.override
+    project = None if lost else _serving_project(root)
+    recorded = (project and hand_over.lines_of(project)) or record.override
+    present, container = override.located(recorded, root), _container(recorded)
+    is_written = override.is_written(present)
+    is_replaced = bool(container and not container.managed_by_haop)
+    started = present.project
+    if container and container.project and is_replaced and application.existing_files(container.project):
+        started = container.project
+    if files:
+        started = start.with_files(started, files)
+    # A start without a file that was lost is no sign of -f.
+    may_create = not (files or Path(present.file).exists())
+    chosen = start.choose(present, started, record.taken.volume, root, may_create=may_create)
+
+    name, problem = Path(present.file).name, None
+    if not project:
+        problem = f"haop's files in {root} are missing"
+    elif not is_written:
+        problem = f"haop's lines are missing in {name}"
+    elif is_replaced:
+        problem = f"it was started without haop's lines in {name}"
+    elif chosen.lines.file != recorded.file or [*chosen.lines.project.files] != [*recorded.project.files]:
+        problem = "its stack is started with other Compose files"
+    elif not project.spec.follows:  # there the service starts with the promotion
+        problem = _outage(project, container)
+    return Repair(
+        root=root,
+        record=record,
+        lost=lost,
+        files=files,
+        present=present,
+        is_written=is_written,
+        start=chosen,
+        is_replaced=is_replaced,
+        problem=problem,
+    )
+
+
+def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
+    """Returns the state of the cluster; None on a follower, whose service is not started. Safe to repeat."""
+    root = repair.root
+    if lost := repair.lost:
+        with progress.step(f"write {root.name} again"):
+            join.complete(root, lost.files, lost.cluster)
+        repair = plan(root, Record.read(root) or lost.record, repair.files)  # the cluster's own records may be newer
+    project = _serving_project(root)
+    cluster = Cluster.of(project)
+    with locks.held(project, "adopt"):
+        migration.run(project)
+        if not (project.spec.follows or project.spec.hosts):
+            unfinished.require_allowed(project, "up", changing=True)
+            apply(cluster, progress)  # `haop down` removes the network that the service needs
+        current_lines.provide_volume(cluster, progress)
+        lines = current_lines.of(project, repair.start.lines)
+        with progress.step(f"write {Path(lines.file).name}"), defer_signals():
+            override.move(repair.present, lines, repair.record.taken.volume)
+            record = _save(repair, project, lines)
+        audit.record(project, "adopt", f"haop's lines are in {lines.file}")
+        if project.spec.follows:
+            application.create(lines.project, lines.service)
+            return None
+        if project.spec.hosts:
+            hand_over.lead_to(cluster, progress)
+            return status.observe(cluster)
+    return adopt.execute(root, record, progress)
+
+
+def _serving_project(root: Path) -> Project:
+    """After a move the service must not lead to the old cluster, which has older data."""
+    project = load(root)
+    if not (departure := moved.departure(project)):
+        return project
+    if moved.is_arriving(Path(departure.to)) or not Path(departure.to, CONFIG).exists():
+        unfinished.require_allowed(project, "up", changing=True)
+    return load(Path(departure.to))
+
+
+def _container(lines: Override) -> OldContainer | None:
+    """That of the service, unless it was started from another folder."""
+    with connect_client() as docker, suppress(Refused):  # Compose has just removed it
+        if listed := docker.of_service(lines):
+            found = docker.find(listed["Id"])
+            if found.project and Path(found.project.folder).resolve() == Path(lines.project.folder).resolve():
+                return found
+    return None
+
+
+def _outage(project: Project, container: OldContainer | None) -> str | None:
+    if not (container and container.running):
+        return "it does not run"
+    return next((finding.message for finding in adopt.outages(status.observe(Cluster.of(project)))), None)
+
+
+def _save(repair: Repair, project: Project, lines: Override) -> Record:
+    if project.spec.hosts:
+        hand_over.record(project).write(lines)
+    return replace(repair.record, override=lines).save(repair.root)
