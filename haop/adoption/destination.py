@@ -18,7 +18,6 @@ from haop.model.hint import Hint
 from haop.runtimes.compose.preflight import pull_missing
 from haop.system.progress import Progress
 
-_AGAIN = "then, before any docker compose up: haop adopt --undo"
 _REJECTED = 1  # the exit code of postgres; it is 2 for a file of settings that is missing
 
 
@@ -45,7 +44,7 @@ def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> A
             ):
                 application.build(own, lines.service)
     except CommandFailed as error:
-        hint = Hint(f"remove the cause; {_AGAIN}", "adopt")
+        hint = _then_undo("remove the cause")
         raise Refused(f"{lines.service} would not start without haop's lines: {error.message}", hint=hint) from error
     version = _variables(containers, image).get("PG_MAJOR")
     if version == adopted and (state.dump or adopted == present):
@@ -116,7 +115,7 @@ def _require_valid_command(
     with translate_errors(f"check the settings with {image}"), trial as created:
         code, output = temporary.run(client, created)
     if code == _REJECTED and "could not open" not in output:  # a file that only Compose provides
-        hint = Hint(f"remove that from the service's command, or from the file that it names; {_AGAIN}", "adopt")
+        hint = _then_undo("remove that from the service's command, or from the file that it names")
         raise Refused(f"{image} rejects the service's settings: {' / '.join(output.splitlines()[-3:])}", hint=hint)
 
 
@@ -135,4 +134,8 @@ def _what_to_write(cluster: Cluster, state: Record, service: Mapping[str, Any]) 
         steps.append("remove PGDATA")
     if state.dump:
         steps.append(f"or return to PostgreSQL {state.dump.version}, without the writes since the adoption")
-    return Hint("; ".join([*steps, _AGAIN]), "adopt")
+    return _then_undo("; ".join(steps))
+
+
+def _then_undo(steps: str) -> Hint:
+    return Hint(f"{steps}; then, before any docker compose up: haop adopt --undo", "adopt")

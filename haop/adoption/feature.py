@@ -38,9 +38,11 @@ class AdoptionFeature(Feature):
                 passwords.follow(cluster, may_set=False)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        adopted_volume.relabel(cluster)
         adopted_volume.require_own_files(cluster)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        adopted_volume.write_note(cluster)
         if not cluster.project.spec.application.service:
             return
         from haop.adoption import passwords, service

@@ -6,13 +6,14 @@ merges like another file. The user's lines are unchanged. `start.py` chooses the
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from haop.adoption import application, override_text
-from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Override
+from haop.adoption.record import AdoptedVolume, ComposeProject, OldContainer, OldServer, Override
 from haop.endpoint import guest
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
@@ -225,12 +226,19 @@ def service_without_lines(override: Override, private: Path) -> Mapping[str, Any
 
 def configuration_without_lines(override: Override, private: Path, *services: str) -> dict[str, Any]:
     """The merged configuration of the user's own files; `private` is a folder for a file with its secrets."""
+    with project_without_lines(override, private) as own:
+        return application.configuration(own, *services)
+
+
+@contextmanager
+def project_without_lines(override: Override, private: Path) -> Iterator[ComposeProject]:
+    """The project of the user's own files, for the duration of the block."""
     file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
     text = without_lines(file)
     chosen = dict.fromkeys([str(default_file(Path(override.project.folder))), override.file])  # by Compose
     files = [str(own) if each == override.file else each for each in override.project.files or chosen]
     with application.temporary(own, text.decode() if text.strip() else "services: {}"):
-        return application.configuration(replace(override.project, files=files), *services)
+        yield replace(override.project, files=files)
 
 
 def network(override: Override) -> str:
