@@ -204,9 +204,9 @@ def test_an_adopted_stack_works_before_and_after_its_first_up(commit, folder):
         CURRENT.run(folder, "up", "--yes")
         (converted,) = json.loads(docker("inspect", service))
         assert {mount["Type"] for mount in converted["Mounts"]} == {"volume"}
-        assert converted["Image"] == docker("inspect", "--format={{.Image}}", f"{stack.name}-ha-db1-1")
+        assert converted["Image"] == docker("inspect", "--format={{.Image}}", f"{stack.name}-ha-db1-1").strip()
         stack.compose("up", "--detach", "--wait")
-        assert docker("inspect", "--format={{.Id}}", service) == converted["Id"], "a second interruption"
+        assert docker("inspect", "--format={{.Id}}", service).strip() == converted["Id"], "a second interruption"
 
         lines.write_text(former)  # as a checkout does
         stack.compose("up", "--detach", "--wait")
