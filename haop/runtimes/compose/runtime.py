@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from haop import features
+from haop.docker import images, keepers
 from haop.docker.containers import Containers
 from haop.docker.port_errors import PortNotPublished
 from haop.errors import HaopError
@@ -232,6 +233,15 @@ class ComposeRuntime(Runtime):
     def remember(self, name: str) -> None:
         self.stack.creator.remember(name)
 
+    def is_kept(self) -> bool:
+        return bool(keepers.kept(self.stack.containers))
+
+    def stop_keeping(self) -> None:
+        keepers.remove(self.stack.containers)
+
+    def keep_for_start(self) -> None:
+        self.stack.creator.keep()
+
     def needs_restart_for_secrets(self, service: Service) -> bool:
         found = self.stack.containers.inspect(service.name)
         return bool(
@@ -329,6 +339,7 @@ class ComposeRuntime(Runtime):
         """Remove the container, then its volumes."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
+        self.stop_keeping()  # keepers hold the volumes
         self.stop(name)
         orphans.remove(self.stack.containers, self._spec.name, name)
         one_shot, secrets = self.stack.containers.inspect(bundle.APPLY), bundle.secrets_volume(name)
@@ -342,6 +353,8 @@ class ComposeRuntime(Runtime):
             with suppress(HaopError):  # its container may have been removed since; Docker is asked below
                 return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
+        if found is None and is_node(self._spec, name) and self.stack.creator.restore_kept(name):
+            found = self.stack.containers.inspect(name)  # only a container gives access to its fence
         if found is None:
             has_volume = self.stack.containers.volume_exists(name)
             return ServiceState(State.STOPPED if has_volume else State.ABSENT)
@@ -491,6 +504,7 @@ class ComposeRuntime(Runtime):
             self.stack.creator.require_nothing_outside(existing)
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
+        self.stop_keeping()  # first: a concurrent `haop status` would create the nodes again
         names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network a guest could never start again
@@ -523,7 +537,8 @@ class ComposeRuntime(Runtime):
         return None, None
 
     def _image(self, found: Mapping[str, Any]) -> str:
-        return f"{found['Config']['Image'].partition('@')[0]}@{self.stack.containers.digest(found['Image'])}"
+        name = images.name_of(found["Config"])
+        return f"{name.partition('@')[0]}@{self.stack.containers.digest(found['Image'])}"
 
 
 def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:

@@ -1,6 +1,7 @@
 """Creates and recreates the containers of `stack/compose.yaml`, and applies their files."""
 
 import json
+import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime
@@ -8,6 +9,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
+from haop.docker import definitions, images, keepers
 from haop.docker.compose import Compose
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
@@ -15,6 +17,7 @@ from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.model.service import Service
 from haop.project import Project, applied, claims, guard_hold, locks, migration
+from haop.project.audit import record
 from haop.project.placement import HOMES, NotPlaced, Placement
 from haop.runtimes.base import Step
 from haop.runtimes.compose import bundle, home, logs, preflight
@@ -28,6 +31,7 @@ if TYPE_CHECKING:
 
     from haop.docker.containers import Containers
 
+_LOG = logging.getLogger(__name__)
 _SECRETS = PurePosixPath("/run/secrets")
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
 
@@ -62,13 +66,15 @@ class ContainerCreator:
             self._containers.ensure_network(self._spec.name)
         services = {name: service for name, service in services.items() if not service.is_guest}
         existing = {name: found for name in services if (found := self._containers.inspect(name))}
+        for found in (found for name, found in existing.items() if is_node(self._spec, name)):
+            images.recover(self._containers, images.name_of(found["Config"]), found["Image"])  # else Compose would pull
         hashes = self._compose.hashes() if existing else {}
         outdated = [name for name, found in existing.items() if preflight.hash_of(found) != hashes.get(name)]
         if self.follows_tag:
             tag = node_image(self._spec)
             tagged = self._containers.image_id(tag)
-            moved = (n for n, found in existing.items() if found["Config"]["Image"] == tag and found["Image"] != tagged)
-            outdated += moved
+            of_tag = {name: found for name, found in existing.items() if images.name_of(found["Config"]) == tag}
+            outdated += (name for name, found in of_tag.items() if found["Image"] != tagged)
         running = {name: found for name, found in existing.items() if found["State"]["Running"]}
         needed = {self._image(name) for name in services if name in outdated or name not in existing}
         if running and needed and (missing := [each for each in self._missing_images() if each in needed]):
@@ -80,8 +86,8 @@ class ContainerCreator:
             self._containers.remove(APPLY)  # it applies only once
         if due:
             self.require_nothing_outside([name for name in due if name in existing])
-            images = self._missing_images()
-            pull = f"pull {', '.join(images)}; " if images else ""
+            absent = self._missing_images()
+            pull = f"pull {', '.join(absent)}; " if absent else ""
             with step(f"{pull}create containers") as report:
                 self._build(
                     [each for each in services.values() if each.image in {services[n].image for n in due}], report
@@ -179,24 +185,57 @@ class ContainerCreator:
         """Create the container if it is missing; with the applied copy, as the guard has last seen it."""
         if self._containers.inspect(name) is not None or name in self._spec.application.sidecars:
             return
+        if self.restore_kept(name):
+            return
         project = self._project
         is_known = self._definition(name).exists() and not guard_hold.down_since(project)
         if project.is_applied and not project.edits and is_known:
-            from haop.docker import definitions  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
-
-            definitions.create(self._containers, name, json.loads(self._definition(name).read_bytes()))
+            self._create_from(name, json.loads(self._definition(name).read_bytes()))
         elif project.uses_folder:
             self._up(name, report=_ignore_progress)
         else:
             raise HaopError(f"{name} has no container", hint=only_up("create it"))
 
+    def keep(self) -> None:
+        """Start keepers for all services but the guard, which keeps running, and the guests."""
+        spec, known = self._spec, keepers.kept(self._containers)
+        sidecars = [name for name, each in spec.sidecars.items() if not (each.is_guard or each.guest_of)]
+        services = {}
+        for name in (*(node.name for node in spec.nodes), *sidecars):
+            if found := self._containers.inspect(name):
+                services[name] = definitions.of(self._containers, found)
+            elif name in known:
+                services[name] = known[name]
+            elif self._definition(name).exists():
+                services[name] = json.loads(self._definition(name).read_bytes())
+        keepers.start(self._containers, services, [spec.application.endpoint_volume])
+
+    def restore_kept(self, name: str) -> bool:
+        """Create a missing container that a keeper knows; returns whether one does."""
+        if not self._spec.application.shares_machine or not (definition := keepers.kept(self._containers).get(name)):
+            return False
+        self._create_from(name, definition)
+        return True
+
+    def _create_from(self, name: str, definition: Mapping[str, Any]) -> None:
+        """If its image is gone, it gets the one that has the name, as a plain container would; but not unnoticed."""
+        if same := definitions.image(self._containers, definition):
+            definitions.create(self._containers, name, definition, same)
+            return
+        image = images.name_of(definition["config"])
+        preflight.check_image(self._spec, self._containers)
+        definitions.create(self._containers, name, definition, image)
+        if is_node(self._spec, name):
+            detail = f"its image is gone, so it runs the present {image}, which may sort text differently: haop doctor"
+            _LOG.warning("%s: %s", name, detail)
+            record(self._project, "other image", detail, node=name)
+
     def remember(self, name: str) -> None:
         """Store the definition of a container for `ensure`; only once, because a drill may disconnect it later."""
-        from haop.docker import definitions  # noqa: PLC0415 - see above
-
         path, found = self._definition(name), self._containers.inspect(name)
-        if found and not (path.exists() and json.loads(path.read_bytes())["id"] == found["Id"]):
-            state_file.replace(path, json.dumps(definitions.of(found)), mode=0o600)
+        stored = json.loads(path.read_bytes()) if path.exists() else {}
+        if found and (stored.get("id"), stored.get("image")) != (found["Id"], found["Image"]):
+            state_file.replace(path, json.dumps(definitions.of(self._containers, found)), mode=0o600)
 
     def origins(self) -> list[Path]:
         """The folders of the containers, the oldest first; then those of the stored definitions, which outlast them."""

@@ -1,0 +1,97 @@
+"""Idle containers that keep a stopped stack's images, networks and volumes in use, so that no prune removes them.
+
+There is one for each image. A prune does remove the stopped containers, so the first keeper has their definitions in a
+label: that needs no file, and only a user of Docker can write it.
+"""
+
+import json
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from haop.docker import definitions, helpers, images, temporary
+from haop.docker.containers import IDENTITY, Containers
+from haop.docker.engine import translate_errors
+from haop.docker.volumes import INTERNAL
+
+_KEEPER, _DEFINITIONS = "io.haop.keeper", "io.haop.definitions"
+_IDLE = ("sleep", str(2**31 - 1))  # not every BusyBox knows `infinity`
+_NOBODY = "65534:65534"
+
+
+def start(containers: Containers, services: Mapping[str, Mapping[str, Any]], volumes: Collection[str]) -> None:
+    """Start keepers in place of any earlier ones.
+
+    Args:
+        containers: the stack's containers.
+        services: the definition of each service, a node's first: only its image gets the volumes and networks.
+        volumes: to keep besides the cluster's own and those of the services, if they exist.
+    """
+    remove(containers)
+    client = containers.client
+    wanted = (definitions.image(containers, each) or images.name_of(each["config"]) for each in services.values())
+    networks = {name for each in services.values() for name in each.get("networks", ())}
+    mounted = {*volumes, *(name for each in services.values() for name in each.get("volumes", ()))}
+    with translate_errors("start a keeper"):
+        for number, image in enumerate(filter(containers.has_image, dict.fromkeys(wanted)), start=1):
+            if number == 1:
+                first, *others = sorted(filter(containers.network_id, networks)) or ["none"]
+                host = {"network_mode": first, "binds": _binds(containers, mounted)}
+                keeper = _create(containers, number, image, host, {_DEFINITIONS: json.dumps(services)})
+                for network in others:
+                    client.connect_container_to_network(keeper, network)
+            else:
+                keeper = _create(containers, number, image, {}, {})
+            client.start(keeper)
+
+
+def kept(containers: Containers) -> dict[str, dict[str, Any]]:
+    """The definitions that `start` was given; none if there is no keeper."""
+    for labels in helpers.labelled(containers, f"{_KEEPER}={containers.identity}").values():
+        if _DEFINITIONS in labels:
+            return dict(json.loads(labels[_DEFINITIONS]))
+    return {}
+
+
+def remove(containers: Containers) -> None:
+    helpers.remove_labelled(containers, f"{_KEEPER}={containers.identity}")
+
+
+def _binds(containers: Containers, others: Collection[str]) -> list[str]:
+    """Only existing volumes: Docker would create a missing one empty."""
+    return [
+        f"{volume['Name']}:/kept/{volume['Name']}:ro"
+        for volume in containers.client.volumes()["Volumes"] or ()
+        if volume["Name"] in others or (volume["Labels"] or {}).get(IDENTITY) == containers.identity
+    ]
+
+
+def _create(containers: Containers, number: int, image: str, host: Mapping[str, Any], labels: Mapping[str, str]) -> str:
+    """As an internal service that `haop.toml` does not name, so `haop up` and `haop down` remove it."""
+    service = f"haop_keeper_{number}"
+    return temporary.create(
+        containers.client,
+        image,
+        _IDLE,
+        {
+            **host,
+            "cap_drop": ["ALL"],
+            "security_opt": ["no-new-privileges:true"],
+            "read_only": True,
+            "restart_policy": {"Name": "unless-stopped"},
+        },
+        name=f"{containers.project}-{service}-1",
+        user=_NOBODY,
+        stop_signal="SIGKILL",  # as process 1 it ignores the others, and would delay a shutdown
+        healthcheck={"test": ["NONE"]},
+        labels={
+            **labels,
+            "com.docker.compose.project": containers.project,
+            "com.docker.compose.service": service,
+            "com.docker.compose.oneoff": "False",
+            "com.centurylinklabs.watchtower.enable": "false",
+            "wud.watch": "false",
+            IDENTITY: containers.identity,
+            INTERNAL: "true",
+            _KEEPER: containers.identity,
+        },
+    )
