@@ -19,9 +19,10 @@ follow_secrets() {  # one cheap program in each round, unless a file has changed
     done
 }
 
-link_clients() {
-    mkdir -p /usr/local/sbin || return 0  # Alpine has it only in PATH
-    for program in createdb createuser dropdb dropuser pg_dump pg_dumpall pg_restore psql reindexdb vacuumdb; do
+link_clients() {  # every program of PostgreSQL that logs in
+    (umask 022 && mkdir -p /usr/local/sbin) || return 0  # Alpine has it only in PATH
+    for program in clusterdb createdb createuser dropdb dropuser oid2name pg_amcheck pg_basebackup pg_dump pg_dumpall \
+        pg_receivewal pg_recvlogical pg_restore pgbench psql reindexdb vacuumdb vacuumlo; do
         ln -sf "${0%/*}/client.sh" "/usr/local/sbin/$program" || return 0
     done
 }

@@ -47,7 +47,7 @@ COMMANDS = {
     "stats": "compose stats --no-stream db",
     "images": "compose images",
     "volumes": "compose volumes",
-    "events": "compose events --since 1m --until 0s",
+    "events": "{ timeout 5 $compose events --since 1h db || true; } | grep db",
     "export": "compose export db | wc --bytes",
     "commit": "compose commit db snapshot; docker rmi snapshot",
     "dry-run": "compose --dry-run down --volumes",
