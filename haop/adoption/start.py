@@ -50,7 +50,9 @@ def choose(lines: Override, started: ComposeProject, volume: str, root: Path, *,
         hint = "name the files of your stack with -f; set the variables that `docker compose config` needs"
         raise Refused(f"Compose cannot read {lines.service} in {started.folder}: {error.message}", hint=hint) from error
     others = [*_other_ways(stack, own, lines)]
-    candidates = sorted(files[::-1], key=lambda file: not (file == lines.file and override.is_written(lines)))
+    candidates = files[::-1]  # of two that are equally good, the first wins
+    if lines.file in files and override.is_written(lines):
+        candidates.sort(key=lambda file: file != lines.file)
     served = {
         file: [way for way in others if way.is_same_database and stack.works(way, file)]
         for file in candidates

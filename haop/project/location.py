@@ -32,6 +32,8 @@ def find(start: Path) -> Path:
     if len(adopted) == 1:
         return adopted[0]
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
+    if any(start.glob("*compose*.y*ml")):
+        hint += "; for an adopted service: haop adopt SERVICE"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
 
 
