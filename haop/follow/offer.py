@@ -103,7 +103,7 @@ def describe(cluster: Cluster) -> Offer:
     containers, link = cluster.runtime.containers(primary.name), link_of(project.spec)
     container = containers.inspect(primary.name) or {}
     if not containers.has_image(container["Image"]):
-        hint = Hint("give its nodes the present image: haop upgrade", "upgrade")
+        hint = "give its nodes the present image: haop upgrade"
         raise Refused("a build or a pull has dropped the image that its nodes run", hint=hint)
     with engine.translate_errors("examine the image"):
         found = containers.client.inspect_image(container["Image"])  # type: ignore[no-untyped-call]

@@ -8,8 +8,11 @@ from functools import partial
 
 import pytest
 
+from haop.docker.compose import build
+from haop.docker.containers import Containers
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
+from haop.system.files import built, shipped
 from haop.system.waiting import wait_until
 from tests.compose.test_current_engine import DOCKERD, IMAGE, PATH, STACK, UNPACKED, require_engine
 from tests.hosts import lab
@@ -55,7 +58,11 @@ class Shop:
 def shop(request, folder):
     require_engine()
     is_current = request.param == "current"
-    with lab.hosts(1, [IMAGE, PROXY_IMAGE, guard.image()["image"]], DOCKERD if is_current else ()) as (host,):
+    recipe = shipped("compose") / "pgbouncer"
+    pooler = built("haop-pgbouncer", recipe / "Dockerfile", base=IMAGE)
+    if not Containers("", None).has_image(pooler):  # the host has no route to a package source
+        build(pooler, recipe, {"BASE": IMAGE}, print)
+    with lab.hosts(1, [IMAGE, PROXY_IMAGE, pooler, guard.image()["image"]], DOCKERD if is_current else ()) as (host,):
         made = Shop(host, folder, is_current=is_current)
         (folder / "backups").mkdir()
         (folder / "compose.yaml").write_text(STACK.format(name="shop", image=IMAGE))

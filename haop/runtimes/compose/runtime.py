@@ -51,6 +51,8 @@ from haop.runtimes.names import is_node
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
+# A prune may remove the name that haop has given to a user's image. Temporary containers need it, and cannot pull it.
+_SECOND_NAMES = ("haop-adopted-", "haop-follower:")
 _GRACE_SECONDS = 10  # Docker's default
 _EVENT_SECONDS = 1.0  # until Docker has reported a request
 # A server that has not started yet reads the files anyway.
@@ -538,6 +540,8 @@ class ComposeRuntime(Runtime):
 
     def _image(self, found: Mapping[str, Any]) -> str:
         name = images.name_of(found["Config"])
+        if name.startswith(_SECOND_NAMES):
+            images.recover(self.stack.containers, name, found["Image"])
         return f"{name.partition('@')[0]}@{self.stack.containers.digest(found['Image'])}"
 
 

@@ -286,7 +286,9 @@ class ContainerCreator:
         try:
             yield
         except HaopError as error:
-            raise preflight.explained(error, self._missing_images()) from error
+            if (explained := preflight.explained(error, self._missing_images())) is error:
+                raise  # an error that is its own cause cannot be reported
+            raise explained from error
 
     def _missing_images(self) -> Sequence[str]:
         """The images that must be pulled; those that are built locally are not among them."""
