@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from haop.engines import discarded_wal
 from haop.guard.other_machine import OtherMachine
 from haop.project import applied, relation
 from haop.system import mirror, state_file
@@ -93,3 +94,16 @@ def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
 def test_a_guard_that_has_lost_its_relation_does_not_act(home):
     project = SimpleNamespace(records=home, spec=SimpleNamespace(follows=False, has_link=True))
     assert "is missing" in OtherMachine(project).why_wait()
+
+
+def test_saved_wal_is_in_the_mirror_before_the_node_loses_it(home):
+    name, seen = "1-0_1000000-0_1000100-20260101T000000Z", {}
+
+    def collect(_node, into):
+        (into / name).mkdir(parents=True)
+        (into / name / "segment").write_text("commits")
+        return [name]
+
+    project = SimpleNamespace(records=home, spec=SimpleNamespace(nodes=[SimpleNamespace(name="db1")]))
+    discarded_wal.collect(project, SimpleNamespace(collect=collect, discard=lambda *_: seen.update(mirrored(home))))
+    assert seen[f"salvage/db1-{name}/segment"] == b"commits"
