@@ -46,8 +46,10 @@ def plan(root: Path, record: Record, files: Sequence[str], lost: LostFolder | No
     is_written = override.is_written(present)
     is_replaced = bool(container and not container.managed_by_haop)
     started = present.project
-    if container and container.project and is_replaced and application.existing_files(container.project):
-        started = container.project
+    if container and container.project and application.existing_files(container.project):
+        may_be_overruled = not container.running and present.file in container.project.files[:-1]  # by a later file
+        if is_replaced or may_be_overruled:
+            started = container.project
     if files:
         started = start.with_files(started, files)
     # A start without a file that was lost is no sign of -f.

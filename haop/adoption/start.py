@@ -39,7 +39,7 @@ def choose(lines: Override, started: ComposeProject, volume: str, root: Path, *,
         Refused: Compose cannot read these files, or they lack the service.
     """
     if not (files := application.existing_files(started)):
-        hint = Hint(f"name the files of your stack: haop adopt {lines.service} -f FILE", "adopt")
+        hint: str = Hint(f"name the files of your stack: haop adopt {lines.service} -f FILE", "adopt")
         raise Refused(f"there is no {started.files[0]} any more", hint=hint)
     if may_create and (new := _new_file(Path(started.folder), files)):
         files.append(new)

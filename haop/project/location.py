@@ -9,6 +9,7 @@ from pathlib import Path
 
 from haop.errors import Refused
 from haop.model import named_folder
+from haop.model.hint import Hint
 from haop.project import identity, records
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_CLIENT, NEXT, STACK, STATE
 from haop.system import privileges
@@ -33,7 +34,7 @@ def find(start: Path) -> Path:
         return adopted[0]
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     if any(start.glob("*compose*.y*ml")):
-        hint += "; for an adopted service: haop adopt SERVICE"
+        hint = Hint(f"{hint}; for an adopted service: haop adopt SERVICE", "adopt")
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
 
 
