@@ -54,18 +54,19 @@ def test_note_starts_a_copy_of_each_role_and_a_reader_is_left_alone(haop, folder
         assert (done.code, "volume-readers" in done.out) == (0, True), done
         (folder / "pg" / NOTE).write_text("of an earlier release")
         config = stack.project / "haop.toml"
-        config.write_text(re.sub(r'(?m)^durability = "\w+"', 'durability = "sync_strict"', config.read_text()))
+        config.write_text(re.sub(r'(?m)^durability = "\w+"', 'durability = "sync"', config.read_text()))
         succeed(haop, "up", "--yes")
         assert "docker run" in (folder / "pg" / NOTE).read_text()
 
         succeed(haop, "guard", "pause")
         stack.cluster.runtime.stop("db1")
+        assert re.search(r"synchronous_standby_names.*db2", (folder / "pg/haop/postgresql.auto.conf").read_text())
         assert "warning" not in start_copy(stack, "primary", "1000")
         succeed(haop, "failover", "--yes")
         assert "haop.fence" in start_copy(stack, "fenced", "1000")
         succeed(haop, "rejoin", "db1", "--yes")
         stack.await_sql(INSERT)
-        stack.cluster.runtime.stop("db1")
+        succeed(haop, "down")
         assert "standby.signal" in start_copy(stack, "standby", "1001")
 
         assert "with passwords" in succeed(haop, "adopt", "--undo", "--yes").out
