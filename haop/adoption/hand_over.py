@@ -14,7 +14,7 @@ from haop.adoption.container import connect_client
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
 from haop.docker.containers import GUEST
-from haop.endpoint import rehearsal
+from haop.endpoint import rehearsal, running
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
@@ -66,6 +66,8 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
     Raises:
         HaopError: with the cause; nothing has changed for clients.
     """
+    if new.project.spec.application.shares_machine:  # a move back; an earlier release may have left that cluster
+        running.provide_service(new)
     if not ((lines := lines_of(old.project)) and new.project.spec.application.hosts_endpoint):
         return
     record(new.project).write(planned := replace(lines, text=_text_for(new.project, lines)))

@@ -129,7 +129,12 @@ def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monk
         )
         assert "docker compose up --detach db" in " ".join(haop("up").out.split())
         stack.compose("exec", "-T", "db", "test", "-e", "/built-by-the-user")
+        stack.project.rename(folder / "away")
         stack.compose("up", "--detach", "--build", "--wait")
+        (folder / "away").rename(stack.project)
+        as_haproxy = ("exec", "-T", "--user=65534", "--workdir=/etc/haop/endpoint", "db")
+        assert "10.0.0.0/24" in stack.compose(*as_haproxy, "sh", "endpoint.sh", "settings")
+        stack.compose(*as_haproxy, "sh", "-c", "[ -e private/passfile ] && [ ! -r private/passfile ]")
         assert (done := haop("switchover", "--yes")).code == 0, done
         assert stack.compose("exec", "-T", "app", "psql", "-h", "pg", "-Atc", "SHOW cluster_name") == "db2"
         for database in ("my-reports", "postgres"):
