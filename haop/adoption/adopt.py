@@ -159,8 +159,9 @@ def _take_over(
         state = _with_present_container(state, docker).save(folder)
     if lines := state.override:
         current_lines.provide_volume(cluster, progress)
-        with progress.step(f"write {Path(lines.file).name}"):
-            override.write(lines, state.taken.volume)
+        if not state.done:
+            with progress.step(f"write {Path(lines.file).name}"):
+                override.write(lines, state.taken.volume)
     if not is_first:  # `haop up` decides which node is the primary by now
         if lines:
             with progress.step(f"start {lines.service}"):
