@@ -82,7 +82,7 @@ def _with_destination(cluster: Cluster, state: Record, progress: Progress) -> Re
         found = destination.find(cluster, state, adopted, progress)
         if found != state.destination and (state.released or not state.moved):
             raise Refused(
-                f"{state.override.service} has got another version or data directory since haop was interrupted",
+                f"{state.override.service} has got another version or data directory since the interruption",
                 hint=Hint("revert that in your Compose files, then: haop adopt --undo", "adopt"),
             )
         state = replace(state, destination=found)

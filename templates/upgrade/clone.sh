@@ -65,7 +65,7 @@ keep_settings() {  # those of ALTER SYSTEM, of the image and of init scripts
     for name in haop-image.conf haop-initial.conf; do
         if [ -f "$PGDATA/$name" ]; then cp "$PGDATA/$name" "$work/"; fi
     done
-    if [ "${PGDATA##*/}" != haop ]; then return; fi
+    if [ "${PGDATA##*/}" != 'haop' ]; then return; fi
     for name in pg_hba.conf pg_ident.conf; do  # those of an adopted container, for haop adopt --undo
         for file in "$PGDATA/$name" "$PGDATA/$name.adopted"; do
             if [ -f "$file" ]; then cp "$file" "$work/$name.adopted"; fi
