@@ -16,7 +16,14 @@ follow_secrets() {  # one cheap program in each round, unless a file has changed
     while sleep 2; do
         found=$(stat -Lc '%n %i %s %z' "$HAOP_PRIVATE"/* 2>&1) || true
         if [ "$found" != "$copied" ] && copy_secrets; then copied=$found; fi
+        if [ -e "$HAOP_STATE/reload" ]; then reload_primary || log_line WARNING 'SIGHUP has not reached the primary'; fi
     done
+}
+
+reload_primary() {  # for `docker compose kill --signal HUP`; the password file has haop's superuser first
+    rm "$HAOP_STATE/reload"
+    PGPASSWORD='' PGCONNECT_TIMEOUT=10 psql -Xqw -o /dev/null -c 'SELECT pg_catalog.pg_reload_conf()' \
+        "host=127.0.0.1 port=$HAOP_PORT dbname=postgres user=$(head -n 1 "$HAOP_SECRETS/passfile" | cut -d : -f 4)"
 }
 
 link_clients() {  # every program of PostgreSQL that logs in

@@ -19,6 +19,10 @@ serve() {
     if [ "${HAOP_REPLICA_PORT:-}" ]; then serve_reads "$@" & fi
     server=
     trap 'kill "$server" 2>/dev/null || true; await_nodes; note_stop; exit 0' INT TERM
+    if [ "${HAOP_ADOPTED:-}" ]; then # PostgreSQL outlives these signals
+        trap ': >"$HAOP_STATE/reload"' HUP
+        trap : USR1 USR2
+    fi
     run_haproxy "$@"
     exit 1
 }
@@ -46,11 +50,18 @@ run_haproxy() {  # its command; returns if it ends by itself
         # follow.lua logs each change of the route; HAProxy's own log would repeat it.
         HAOP_PARENT=$$ "$@" -db -f "$config" 2>"$errors" &
         server=$!
-        if wait "$server" || [ "$?" -le 128 ]; then break; fi
+        if await_haproxy || [ "$?" -le 128 ]; then break; fi
         log_line WARNING 'HAProxy was killed: start it again'
         note_death
     done
     log_line FATAL "HAProxy has ended: $(grep ALERT "$errors" | head -n 2)" >&2
+}
+
+await_haproxy() {  # a signal with a trap ends `wait`, too
+    until wait "$server"; do
+        code=$?
+        kill -0 "$server" 2>/dev/null || return "$code"
+    done
 }
 
 hold() { echo "$(($(date +%s) + $1))" >"$HAOP_STATE/hold"; }

@@ -81,7 +81,7 @@ ROUTINES = {
     "restart": "compose restart",
     "restart-db": "compose restart --no-deps --timeout 1 db",
     "pause": "compose pause; compose unpause",
-    "kill-hup": f"compose kill --signal HUP db; sql 'SELECT 1'; compose stop; {UP}",
+    "kill-hup": routines.reload_by_signal,
     "up-attached": """
         compose stop
         $compose up --abort-on-container-exit &

@@ -194,6 +194,14 @@ def reload_settings(twin: Twin) -> None:
     twin.run(command)
 
 
+def reload_by_signal(twin: Twin) -> None:
+    """After any `kill` the old engine ignores the restart policy, until the container has been started again."""
+    before = twin.run("sql 'SELECT pg_conf_load_time()'")
+    twin.run("compose kill --signal USR1 db; compose kill --signal HUP db; sql 'SELECT 1'")
+    twin.eventually(f"""sql "SELECT pg_conf_load_time() > '{before}'" | grep t""")
+    twin.run("compose stop; compose start")
+
+
 def fail_over(twin: Twin) -> None:
     """The end of each history, for the adopted twin."""
     old = twin.primary()
