@@ -164,6 +164,13 @@ class OldContainerClient:
             listed = self._client.containers(all=True, filters={"label": labels})
         return next(iter(listing.existing(self._client, listed)), None)
 
+    def application_runs(self, lines: Override) -> bool:
+        """Whether any service of the adopted service's project runs."""
+        labels = [f"{_STACK}={lines.project.name}", f"{_ONEOFF}=False"]
+        with translate_errors("list containers"):
+            listed = self._client.containers(filters={"label": labels})
+        return bool(listing.running(self._client, listed))
+
     def with_exact_image(self, old: OldContainer) -> OldContainer:
         """A tag may move to an image whose libraries sort text differently, but `haop upgrade` needs it."""
         name = old.image_name

@@ -47,9 +47,13 @@ def renew(cluster: Cluster, progress: Progress) -> None:
     has_new_lines = update_lines(cluster, progress)
     with connect_client() as docker:
         found = docker.of_service(lines)
+        was_removed = not found and docker.application_runs(lines)  # else the stack is down on purpose
     is_lost = not found and replacement.pending(project)  # as after the loss of the machine
     if state and is_lost:
         start(cluster, progress)
+    elif state and was_removed:
+        start(cluster, progress)
+        ENDPOINT.after_up(cluster, progress)
     elif found and _needs_replacement(cluster, lines, found["Labels"], has_new_lines=has_new_lines):
         with progress.step(f"replace the container of {lines.service}"):
             _replace(cluster, lines, progress, is_running=found["State"] == "running")

@@ -8,6 +8,7 @@ from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.service import State
 from haop.model.status import ClusterStatus, put_back_error
+from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 _COUNT_STOP = '[ ! -e "$0" ] || sh "$0" stop'  # a node of an earlier release lacks the script
@@ -48,6 +49,18 @@ def create_missing(cluster: Cluster, *others: str) -> None:
     for source in (*spec.application.volumes.values(), *others):
         if not volumes.exists(docker.client, source):
             helpers.ensure_folder(docker, node_image(spec), source)
+
+
+def replace_lost(cluster: Cluster, progress: Progress) -> None:
+    """Create a removed volume empty if another node has data to clone. A folder may only lack the mount of its disk."""
+    spec, runtime = cluster.project.spec, cluster.runtime
+    for node, volume in spec.application.volumes.items():
+        containers = runtime.containers(node)
+        if volume.startswith("/") or containers.volume_exists(node):
+            continue
+        if any(runtime.state(other.name).state is not State.ABSENT for other in spec.nodes):
+            with progress.step(f"create the lost volume {volume} again, empty"):
+                create_missing(cluster)
 
 
 def count_stop(cluster: Cluster) -> None:

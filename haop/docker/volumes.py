@@ -129,7 +129,7 @@ def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
     """
     if not exists(client, volume):
         raise Refused(
-            f"the adopted volume {volume} of {node} is missing, and haop does not create it again",
+            f"the adopted volume {volume} of {node} is missing",
             hint=hint_without_volume(node),
         )
     others = [c["Names"][0].lstrip("/") for c in writers(client, volume) if "io.haop.id" not in c["Labels"]]

@@ -1,7 +1,7 @@
 """`haop status`: the state of the cluster, and its problems."""
 
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 from haop import catalogue
 from haop.catalogue import inhibition
-from haop.cluster import Cluster, access, capacity, disks, stopped_services
+from haop.cluster import Cluster, access, capacity, disks, missing_parts, stopped_services
 from haop.cluster.feature import Feature, features
 from haop.engines import blindness
 from haop.engines.nodes import observe_servers
@@ -18,6 +18,7 @@ from haop.errors import HaopError
 from haop.model import external_files
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
+from haop.model.part import Part
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.operations import lost_home, wishes
@@ -28,6 +29,7 @@ from haop.project.relation import Contact
 _LOG = logging.getLogger(__name__)
 
 _Parts: TypeAlias = Mapping[str, Callable[[], Iterable[Finding]]]
+_Missing: TypeAlias = dict[str, Collection[Part]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,12 +98,15 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     spec = cluster.project.spec
     sidecars = dict.fromkeys(spec.sidecars, ServiceState(State.UNKNOWN))
     silent_hosts = {node.endpoint.host for node in status.nodes if node.service.state is State.UNKNOWN}
+    missing: _Missing = {}
 
     def services() -> Iterable[Finding]:
         if runtime_problem:  # it is not asked again: each request may wait for a timeout
             raise HaopError(runtime_problem)
         sidecars.update({name: cluster.runtime.state(name) for name in spec.sidecars})
-        return assess_containers(spec, status, sidecars)
+        yield from assess_containers(spec, status, sidecars)
+        if whole:
+            missing.update(cluster.runtime.missing_parts())
 
     of_records: _Parts = {
         "the home": partial(lost_home.findings, cluster.project),
@@ -126,6 +131,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     findings = _after_new_passwords(cluster, status, findings, hooks)
     if whole:
         findings = tuple(stopped_services.explained(cluster, status, findings))
+        findings = tuple(missing_parts.explained(spec, status, findings, missing))
     findings = inhibition.apply(findings)
     with suppress(OSError):
         findings = tuple(unfinished.with_hints_that_lead_out(cluster.project, findings))

@@ -1,6 +1,7 @@
 """Finds a project's folder, and checks that no other user controls its files."""
 
 import os
+import shlex
 import stat
 from collections.abc import Iterator
 from contextlib import suppress
@@ -27,11 +28,19 @@ def find(start: Path) -> Path:
     start = start.resolve()
     if found := next(filter(is_project, (start, *start.parents)), None):
         return found
-    if named := _named_by_compose_files(start):
-        return named
+    named = [*_named_by_compose_files(start)]
+    for folder in named:
+        with suppress(OSError):
+            if is_project(folder):
+                return folder
     adopted = adopted_projects(start)
     if len(adopted) == 1:
         return adopted[0]
+    if lost := next((folder for folder in named if not os.path.lexists(folder)), None):
+        raise Refused(
+            f"no {CONFIG} in {start}: the folder {lost.name}, which your Compose files name, is missing",
+            hint=f"write it again: haop join {shlex.quote(str(lost))}",
+        )
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     if any(start.glob("*compose*.y*ml")):
         hint = Hint(f"{hint}; for an adopted service: haop adopt SERVICE", "adopt")
@@ -45,13 +54,12 @@ def adopted_projects(application: Path) -> list[Path]:
     return [*filter(is_project, guests)]
 
 
-def _named_by_compose_files(application: Path) -> Path | None:
+def _named_by_compose_files(application: Path) -> Iterator[Path]:
     for file in sorted(application.glob("*.y*ml")):
         with suppress(OSError):
             named = file.is_file() and named_folder.folder_in(file.read_text(errors="replace"))
-            if named and is_project(root := (application / named).resolve()):
-                return root
-    return None
+            if named:
+                yield (application / named).resolve()
 
 
 def is_project(folder: Path) -> bool:

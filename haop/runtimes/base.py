@@ -2,7 +2,7 @@
 
 import shutil
 import threading
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from pathlib import Path, PurePosixPath
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from haop.errors import HaopError, Refused
 from haop.model.finding import Gap
+from haop.model.part import Part
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, LastExit, LogLine, Request, Service, ServiceState
 from haop.runtimes import work
 from haop.system.progress import Work
@@ -214,6 +215,10 @@ class Runtime(Protocol):
 
     def applied_files(self) -> Mapping[str, bytes]:
         """The files of the project's folder as `haop up` has last applied them, by their paths; none if unknown."""
+        return {}
+
+    def missing_parts(self) -> Mapping[str, Collection[Part]]:
+        """By service, what was removed since the services were created, as far as known."""
         return {}
 
     def origins(self) -> Sequence[Path]:

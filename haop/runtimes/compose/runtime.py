@@ -26,6 +26,7 @@ from haop.model import settings as session
 from haop.model.config.sidecar import LINK, LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import only_up
+from haop.model.part import Part
 from haop.model.service import (
     ENDED,
     Endpoint,
@@ -43,11 +44,12 @@ from haop.model.service import (
 from haop.project import Project, applied, own_folder
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
-from haop.runtimes.compose import applied_volume, bundle, preflight, scripts, second_route
+from haop.runtimes.compose import applied_volume, bundle, parts, preflight, scripts, second_route
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
 from haop.runtimes.names import is_node
+from haop.system.tolerance import tolerated
 
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
@@ -207,9 +209,16 @@ class ComposeRuntime(Runtime):
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers, and apply their files."""
+        parts.restore_images(self.stack, services, step)
         outdated = self.stack.creator.all(services, self._networks.names, step)
+        parts.restore_networks(self.stack, services, self._networks.names)
         own_folder.claim(self.stack.project)
+        with tolerated("haop status may not name a part that is removed", HaopError, OSError):
+            parts.note(self.stack.project, self.stack.containers)
         return outdated
+
+    def missing_parts(self) -> Mapping[str, set[Part]]:
+        return parts.missing(self.stack.project, self.stack.containers, self._networks.names)
 
     def origins(self) -> Sequence[Path]:
         return self.stack.creator.origins()
@@ -507,6 +516,7 @@ class ComposeRuntime(Runtime):
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
         self.stop_keeping()  # first: a concurrent `haop status` would create the nodes again
+        parts.forget(self.stack.project)
         names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network a guest could never start again

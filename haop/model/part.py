@@ -1,0 +1,33 @@
+"""The things in Docker that a cluster consists of."""
+
+from collections.abc import Collection
+from enum import StrEnum
+from typing import NamedTuple
+
+
+class Kind(StrEnum):
+    """Causes come first: Docker removes the others only after the containers that use them."""
+
+    VOLUME = "volume"
+    NETWORK = "network"
+    IMAGE = "image"
+    CONTAINER = "container"
+
+
+class Part(NamedTuple):
+    kind: Kind
+    name: str  # as Docker lists it
+
+
+def named(parts: Collection[Part]) -> str:
+    """The parts, for a message.
+
+    >>> named([Part(Kind.CONTAINER, "b"), Part(Kind.CONTAINER, "a"), Part(Kind.VOLUME, "data")])
+    'the volume data and the containers a, b'
+    """
+    groups = []
+    for kind in Kind:
+        names = sorted(part.name for part in parts if part.kind is kind)
+        if names:
+            groups.append(f"the {kind}{'s' if len(names) > 1 else ''} {', '.join(names)}")
+    return " and ".join(groups)
