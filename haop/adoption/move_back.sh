@@ -32,17 +32,24 @@ configure_new() {
     mv "$rules" "$AFTER/pg_hba.conf"
 }
 
+# A volume that was lost and filled again lacks the saved settings. With the node's own, commits may wait for a standby.
+was_refilled() { [ -e haop.starts ] && [ -e "$AFTER/global/pg_control" ] && [ ! -e "$AFTER.adopted.conf" ] && ! is_new; }
+
 if has_data "$BEFORE" && { has_data "$AFTER" || has_data "$moving"; }; then
     echo "it has two data directories: $BEFORE and $AFTER"
     exit 3
 fi
 if has_data "$AFTER"; then
-    if [ -e "$AFTER.adopted.conf" ] || is_new; then  # else an earlier release has begun to move the files
+    if [ -e "$AFTER.adopted.conf" ] || is_new || was_refilled; then  # else an earlier release has begun to move the files
         state=$(LC_ALL=C pg_controldata -D "$AFTER" | sed -n 's/^Database cluster state: *//p')
         if [ "$state" != 'shut down' ] || [ -e "$AFTER/standby.signal" ] || [ -e "$AFTER.fence" ]; then
             echo "db1 is not a primary that was shut down cleanly (state: ${state:-unknown})"
             exit 3
         fi
+    fi
+    if was_refilled; then
+        cat /settings.conf >>"$AFTER/postgresql.conf"
+        : >"$AFTER.adopted.conf"
     fi
     if is_new; then configure_new; fi
     for slot in $SLOTS; do rm -rf "$AFTER/pg_replslot/$slot"; done  # they would keep all WAL for ever

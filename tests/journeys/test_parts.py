@@ -203,6 +203,13 @@ def follow(shell, hint):
             shell.run(program, *words)
 
 
+def assert_writes_and_has_all_rows(stack):
+    stack.await_write()
+    acknowledged = set(stack.ledger.read_text().split())
+    lost = acknowledged - set(stack.sql("TABLE orders").split())
+    assert not lost, f"{len(lost)} of {len(acknowledged)} acknowledged rows are lost"
+
+
 def remove_and_restore(stack, part):
     shell = stack.shell
     if stack.sql("SHOW cluster_name") != part.primary:
@@ -216,10 +223,7 @@ def remove_and_restore(stack, part):
     assert part.name in message, f"haop status does not name it: {message}"
     follow(shell, hint)
 
-    stack.await_write()
-    acknowledged = set(stack.ledger.read_text().split())
-    lost = acknowledged - set(stack.sql("TABLE orders").split())
-    assert not lost, f"{len(lost)} of {len(acknowledged)} acknowledged rows are lost"
+    assert_writes_and_has_all_rows(stack)
     notes = {each["code"] for each in shell.await_finding(None, seconds=30)["findings"]}
     assert "part-missing" not in notes, "haop status still misses a part"
     changed = stack.parts().keys() ^ before.keys()
@@ -250,4 +254,7 @@ def test_status_names_each_removed_part_and_its_first_hint_restores_everything(f
             except (AssertionError, DeadlineExceeded) as error:
                 failures.append(f"without the {part}: {error}")
                 print(failures[-1], flush=True)
+            if not failures:  # the restored parts have what the way back needs
+                stack.shell.haop("adopt", "--undo", "--yes")
+                assert_writes_and_has_all_rows(stack)
     assert not failures, "\n\n".join(failures)
