@@ -43,7 +43,7 @@ def find(start: Path) -> Path:
         )
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     if any(start.glob("*compose*.y*ml")):
-        hint = Hint(f"{hint}; for an adopted service: haop adopt SERVICE", "adopt")
+        hint = Hint(f"{hint}; for an adopted service: haop adopt SERVICE", "adopt", includes=[hint])
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
 
 
