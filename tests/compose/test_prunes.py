@@ -54,15 +54,21 @@ class Shop:
         self.sql(f"SELECT 1 FROM pg_stat_replication WHERE application_name = '{name}' AND state = 'streaming'")
 
 
+def built_here(name):
+    """The host has no network for a build."""
+    recipe = shipped("compose") / name
+    image = built(f"haop-{name}", recipe / "Dockerfile", base=IMAGE)
+    if not Containers("", None).has_image(image):
+        build(image, recipe, {"BASE": IMAGE}, print)
+    return image
+
+
 @pytest.fixture(params=["old", "current"])
 def shop(request, folder):
     require_engine()
     is_current = request.param == "current"
-    recipe = shipped("compose") / "pgbouncer"
-    pooler = built("haop-pgbouncer", recipe / "Dockerfile", base=IMAGE)
-    if not Containers("", None).has_image(pooler):  # the host has no route to a package source
-        build(pooler, recipe, {"BASE": IMAGE}, print)
-    with lab.hosts(1, [IMAGE, PROXY_IMAGE, pooler, guard.image()["image"]], DOCKERD if is_current else ()) as (host,):
+    images = [IMAGE, PROXY_IMAGE, guard.image()["image"], built_here("endpoint"), built_here("pgbouncer")]
+    with lab.hosts(1, images, DOCKERD if is_current else ()) as (host,):
         made = Shop(host, folder, is_current=is_current)
         (folder / "backups").mkdir()
         (folder / "compose.yaml").write_text(STACK.format(name="shop", image=IMAGE))
@@ -98,7 +104,7 @@ def test_stack_starts_and_fails_over_after_prunes_a_reboot_and_a_new_image(shop)
     (context := shop.folder / "image").mkdir()
     (context / "Dockerfile").write_text(f"FROM {IMAGE}\nRUN touch /newer\n")
     name = json.loads(shop.docker("inspect", "shop-ha-db1-1"))[0]["Config"]["Image"]
-    shop.docker("build", "--tag", name, context)
+    shop.docker("build", "--network=none", "--tag", name, context)
     assert json.loads(shop.haop("status", "--json", check=False))["primary"] == "db1"
     shop.docker("rm", "--force", "shop-ha-db1-1")
     shop.prune()
