@@ -72,7 +72,9 @@ def dump_all_and_reload(twin: Twin) -> str:
     said = twin.run("db psql -U $superuser -d postgres < ~/all.sql 2>&1")
     errors = [line for line in said.splitlines() if "ERROR" in line]
     if twin.differs(Difference.ALL_RELOADED):
-        own = ("haop", "template database", "monitor", "replicator", "rewinder")
+        own = ["haop", "template database", "monitor", "replicator", "rewinder"]
+        if twin.stack.superuser != "postgres":
+            own.append('role "postgres"')  # haop has created it
         errors = [line for line in errors if not any(name in line for name in own)]
     return "\n".join(errors)
 
