@@ -13,6 +13,7 @@ from tests.journeys.twins.stack import Stack
 
 CLUSTER = "shop-ha"
 _RECOVERY_SECONDS = 120
+_DEGRADED = 3  # an exit code of haop
 
 
 class Twin:
@@ -102,7 +103,11 @@ class Twin:
         if difference is not Difference.LINES_LOST:
             self.restore_haops_folder()
         self.exceptions.append(f"haop {command}")
-        self.run(f"haop {command} --yes")
+        expected = 0
+        if command == "up" and not self.run("compose ps --all --quiet"):
+            expected = _DEGRADED  # it leaves the start of a stack that is down to its owner
+        done = self.attempt(script := f"haop {command} --yes")
+        assert done.returncode == expected, self._failure(script, done)
 
     def restore_haops_folder(self) -> None:
         """haop's commands need it after a `git clean`; the application does not."""
