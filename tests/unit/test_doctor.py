@@ -536,6 +536,8 @@ def test_every_finding_of_status_has_its_check() -> None:
         "cluster/access.py",
         "cluster/disks.py",
         "cluster/limits.py",
+        "cluster/missing_parts.py",
+        "operations/lost_home.py",
         "endpoint/findings.py",
         "engines/patroni/cuts.py",
         "logical/findings.py",

@@ -50,6 +50,7 @@ def test_adoption_fails_if_the_moved_data_cannot_be_flushed(tmp_path: Path, scri
     (tmp_path / data / "postgresql.auto.conf").touch()
     path = faking(tmp_path, sync=FAILING_DISK, pg_controldata="echo 'Database cluster state: shut down'")
     variables = {"PATH": path, "BEFORE": "old", "AFTER": "haop", "NOTE": "note", "CLUSTER": "shop", "SLOTS": ""}
+    variables |= {"ADOPTED_BEFORE": "old", "ADOPTED_AFTER": "haop"}
     argv = ("sh", "-c", script.replace("cd /volume", f"cd {tmp_path}"))
     done = subprocess.run(argv, env=variables, capture_output=True, text=True, check=False)
     assert done.returncode == 74
