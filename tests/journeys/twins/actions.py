@@ -8,6 +8,8 @@ from tests.journeys.twins.routines import UP
 from tests.journeys.twins.stack import COMPOSE_FILE
 
 _ROWS = "-XAtc 'SELECT note FROM orders ORDER BY id'"
+# After a build, the containerd store no longer has the image of a container that was not recreated.
+_ON_LATEST_IMAGES = f"{UP}; until sql 'SELECT 1'; do sleep 0.5; done"
 
 # They leave the stack running, and print the same on both twins.
 QUERIES = {
@@ -45,11 +47,11 @@ COMMANDS = {
     "logs": "compose logs --timestamps --tail 5 db | grep db",
     "top": "compose top db",
     "stats": "compose stats --no-stream db",
-    "images": "compose images",
+    "images": f"{_ON_LATEST_IMAGES}; compose images",
     "volumes": "compose volumes",
-    "events": "{ timeout 5 $compose events --since 1h db || true; } | grep db",
+    "events": "db true; grep --max-count 1 exec_die <(timeout 60 $compose events --since 1m db 2>&1)",
     "export": "compose export db | wc --bytes",
-    "commit": "compose commit db snapshot; docker rmi snapshot",
+    "commit": f"{_ON_LATEST_IMAGES}; compose commit db snapshot; docker rmi snapshot",
     "dry-run": "compose --dry-run down --volumes",
     "clusterdb": "db clusterdb -U $role $database",
     "reindexdb": "db reindexdb -U $role --table orders $database",
