@@ -1,10 +1,9 @@
 """Idle containers that keep a stopped stack's images, networks and volumes in use, so that no prune removes them.
 
-There is one for each image. A prune does remove the stopped containers, so the first keeper has their definitions in a
-label: that needs no file, and only a user of Docker can write it.
+There is one for each image. A prune does remove the stopped containers, which are then created again from their
+definitions. Those may have passwords, so no label has them: monitoring tools publish labels.
 """
 
-import json
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -13,7 +12,7 @@ from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.docker.volumes import INTERNAL
 
-_KEEPER, _DEFINITIONS = "io.haop.keeper", "io.haop.definitions"
+_KEEPER = "io.haop.keeper"
 _IDLE = ("sleep", str(2**31 - 1))  # not every BusyBox knows `infinity`
 _NOBODY = "65534:65534"
 
@@ -36,20 +35,16 @@ def start(containers: Containers, services: Mapping[str, Mapping[str, Any]], vol
             if number == 1:
                 first, *others = sorted(filter(containers.network_id, networks)) or ["none"]
                 host = {"network_mode": first, "binds": _binds(containers, mounted)}
-                keeper = _create(containers, number, image, host, {_DEFINITIONS: json.dumps(services)})
+                keeper = _create(containers, number, image, host)
                 for network in others:
                     client.connect_container_to_network(keeper, network)
             else:
-                keeper = _create(containers, number, image, {}, {})
+                keeper = _create(containers, number, image, {})
             client.start(keeper)
 
 
-def kept(containers: Containers) -> dict[str, dict[str, Any]]:
-    """The definitions that `start` was given; none if there is no keeper."""
-    for labels in helpers.labelled(containers, f"{_KEEPER}={containers.identity}").values():
-        if _DEFINITIONS in labels:
-            return dict(json.loads(labels[_DEFINITIONS]))
-    return {}
+def exist(containers: Containers) -> bool:
+    return bool(helpers.labelled(containers, f"{_KEEPER}={containers.identity}"))
 
 
 def remove(containers: Containers) -> None:
@@ -65,7 +60,7 @@ def _binds(containers: Containers, others: Collection[str]) -> list[str]:
     ]
 
 
-def _create(containers: Containers, number: int, image: str, host: Mapping[str, Any], labels: Mapping[str, str]) -> str:
+def _create(containers: Containers, number: int, image: str, host: Mapping[str, Any]) -> str:
     """As an internal service that `haop.toml` does not name, so `haop up` and `haop down` remove it."""
     service = f"haop_keeper_{number}"
     return temporary.create(
@@ -84,7 +79,6 @@ def _create(containers: Containers, number: int, image: str, host: Mapping[str, 
         stop_signal="SIGKILL",  # as process 1 it ignores the others, and would delay a shutdown
         healthcheck={"test": ["NONE"]},
         labels={
-            **labels,
             "com.docker.compose.project": containers.project,
             "com.docker.compose.service": service,
             "com.docker.compose.oneoff": "False",

@@ -1,13 +1,16 @@
 """The image of a container, after its name has moved or either is gone."""
 
+from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
 
 import pytest
 from docker.errors import NotFound
 
-from haop.docker import images
+from haop.docker import definitions, images
 from haop.docker.containers import Containers
 from haop.errors import HaopError
+from haop.model.service import State
+from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.compose.stack import ContainerCreator
 
 
@@ -44,3 +47,29 @@ def test_failed_build_is_not_its_own_cause():
 
 def test_image_that_is_gone_is_known_by_its_id():
     assert engine_with({}).digest("sha256:01") == "sha256:01"
+
+
+def project_in(folder):
+    node = SimpleNamespace(name="db1")
+    return SimpleNamespace(home=None, records=folder, spec=MagicMock(nodes=[node], layout=Mock(data="/data")))
+
+
+def test_node_is_observed_although_its_container_or_the_name_of_its_image_cannot_be_restored(tmp_path):
+    runtime = ComposeRuntime(project_in(tmp_path), "01")
+    runtime.stack = stack = Mock()
+    stack.fence.has_just_exited.return_value = False
+    stack.containers.inspect.return_value = stack.containers.image_id.return_value = None
+    stack.creator.restore_kept.side_effect = stack.containers.tag.side_effect = HaopError("no space left")
+
+    assert runtime.state("db1").state is State.STOPPED
+    assert runtime._image({"Config": {"Image": "haop-adopted-a:1"}, "Image": "old"}).startswith("haop-adopted-a:1@")
+
+
+def test_keeper_gets_no_variable_of_the_services(tmp_path, monkeypatch):
+    monkeypatch.setattr(definitions, "of", lambda *_: {"config": {"Image": "pg:17", "Env": ["PASSWORD=hidden"]}})
+    containers = MagicMock()
+
+    ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock()).keep()
+
+    (created,) = containers.client.create_container.call_args_list
+    assert "hidden" not in str(created)

@@ -245,7 +245,7 @@ class ComposeRuntime(Runtime):
         self.stack.creator.remember(name)
 
     def is_kept(self) -> bool:
-        return bool(keepers.kept(self.stack.containers))
+        return keepers.exist(self.stack.containers)
 
     def stop_keeping(self) -> None:
         keepers.remove(self.stack.containers)
@@ -364,8 +364,10 @@ class ComposeRuntime(Runtime):
             with suppress(HaopError):  # its container may have been removed since; Docker is asked below
                 return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
-        if found is None and is_node(self._spec, name) and self.stack.creator.restore_kept(name):
-            found = self.stack.containers.inspect(name)  # only a container gives access to its fence
+        if found is None and is_node(self._spec, name):
+            with tolerated(f"the container of {name} was not created again"):  # `haop up` can pull its image
+                if self.stack.creator.restore_kept(name):
+                    found = self.stack.containers.inspect(name)  # only a container gives access to its fence
         if found is None:
             has_volume = self.stack.containers.volume_exists(name)
             return ServiceState(State.STOPPED if has_volume else State.ABSENT)
@@ -551,7 +553,8 @@ class ComposeRuntime(Runtime):
     def _image(self, found: Mapping[str, Any]) -> str:
         name = images.name_of(found["Config"])
         if name.startswith(_SECOND_NAMES):
-            images.recover(self.stack.containers, name, found["Image"])
+            with tolerated(f"the image {name} has lost its name"):  # a full disk must not prevent a failover
+                images.recover(self.stack.containers, name, found["Image"])
         return f"{name.partition('@')[0]}@{self.stack.containers.digest(found['Image'])}"
 
 

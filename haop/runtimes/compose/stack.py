@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 _SECRETS = PurePosixPath("/run/secrets")
+_KEPT = "guard/kept.json"  # among the records: the definitions of the services, valid while keepers exist
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
 
 
@@ -198,7 +199,7 @@ class ContainerCreator:
 
     def keep(self) -> None:
         """Start keepers for all services but the guard, which keeps running, and the guests."""
-        spec, known = self._spec, keepers.kept(self._containers)
+        spec, known = self._spec, self._kept()
         sidecars = [name for name, each in spec.sidecars.items() if not (each.is_guard or each.guest_of)]
         services = {}
         for name in (*(node.name for node in spec.nodes), *sidecars):
@@ -208,14 +209,21 @@ class ContainerCreator:
                 services[name] = known[name]
             elif self._definition(name).exists():
                 services[name] = json.loads(self._definition(name).read_bytes())
+        state_file.replace(self._project.records / _KEPT, json.dumps(services), mode=0o600)
         keepers.start(self._containers, services, [spec.application.endpoint_volume])
 
     def restore_kept(self, name: str) -> bool:
-        """Create a missing container that a keeper knows; returns whether one does."""
-        if not self._spec.application.shares_machine or not (definition := keepers.kept(self._containers).get(name)):
+        """Create a missing container as it was when the keepers started; returns whether they keep it."""
+        if not (definition := self._kept().get(name)):
             return False
         self._create_from(name, definition)
         return True
+
+    def _kept(self) -> dict[str, dict[str, Any]]:
+        path = self._project.records / _KEPT
+        if path.exists() and keepers.exist(self._containers):
+            return dict(json.loads(path.read_bytes()))
+        return {}
 
     def _create_from(self, name: str, definition: Mapping[str, Any]) -> None:
         """If its image is gone, it gets the one that has the name, as a plain container would; but not unnoticed."""
@@ -268,6 +276,7 @@ class ContainerCreator:
         for name in (name for name, each in self._spec.sidecars.items() if each.is_guard and name in names):
             self._containers.remove(name)  # it depends on the nodes, and has no data
         if existing := [name for name in names if self._containers.inspect(name)]:
+            keepers.remove(self._containers)  # else an observer would restore the container that Compose removes
             self._run("up", "--no-start", *existing, report=report)
         if missing := [name for name in names if name not in existing]:
             self._run("up", "--no-start", "--no-recreate", *missing, report=report)
