@@ -58,6 +58,8 @@ def replace_lost(cluster: Cluster, progress: Progress) -> None:
         containers = runtime.containers(node)
         if volume.startswith("/") or containers.volume_exists(node):
             continue
+        if containers.inspect(node):  # it keeps its volume, so `haop.toml` has another name, perhaps a mistyped one
+            continue
         if any(runtime.state(other.name).state is not State.ABSENT for other in spec.nodes):
             with progress.step(f"create the lost volume {volume} again, empty"):
                 create_missing(cluster)

@@ -1,9 +1,11 @@
 """What `haop status` says about removed parts; `journeys/test_parts.py` removes real ones."""
 
 from types import SimpleNamespace
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from haop.cluster import adopted_volume
 from haop.cluster.missing_parts import explained
 from haop.errors import Refused
 from haop.model.finding import Finding, Severity
@@ -59,3 +61,15 @@ def test_lost_folder_of_an_adopted_service_is_named(tmp_path):
     with pytest.raises(Refused, match="the folder shop ha") as refusal:
         find(tmp_path)
     assert refusal.value.hint == f"write it again: haop join '{tmp_path}/shop ha'"
+
+
+@pytest.mark.parametrize(("container", "is_created"), [(None, True), ({"Id": "01"}, False)])
+def test_a_lost_volume_is_created_but_not_a_mistyped_one(container, is_created, monkeypatch):
+    monkeypatch.setattr(adopted_volume, "create_missing", create := Mock())
+    cluster = Mock()
+    cluster.project.spec = Mock(nodes=SPEC.nodes, application=Mock(volumes={"db1": "data"}))
+    cluster.runtime.containers.return_value = Mock(volume_exists=lambda _: False, inspect=lambda _: container)
+
+    adopted_volume.replace_lost(cluster, MagicMock())
+
+    assert create.called == is_created
