@@ -32,8 +32,20 @@ def of_servers(spec: ClusterSpec, servers: Mapping[str, ServerFacts], primary: s
                 severity=Severity.ERROR,
                 node=node,
                 message=f"the collation version of {name} has changed on {node}: its indexes may be wrong",
-                hint="on the primary: REINDEX DATABASE, then ALTER DATABASE or COLLATION ... REFRESH COLLATION VERSION",
+                hint=_collation_hint(name),
             )
+
+
+def _collation_hint(change: str) -> str:
+    """REFRESH COLLATION VERSION refuses a change from or to a library without versions."""
+    refresh = "ALTER DATABASE or COLLATION ... REFRESH COLLATION VERSION"
+    if "(none, " in change or change.endswith(" none)"):
+        refresh = (
+            "UPDATE pg_database SET datcollversion = pg_database_collation_actual_version(oid) WHERE datname = ..."
+        )
+        if change.startswith("collation "):
+            refresh = "UPDATE pg_collation SET collversion = NULL WHERE collname = ..."
+    return f"on the primary: REINDEX DATABASE, then {refresh}"
 
 
 def of_data_directory(node: str, disk: DiskFacts) -> Iterator[Finding]:

@@ -12,6 +12,7 @@ from haop.errors import ConnectionFailed
 from haop.monitoring.alerts import OTHER, alert_of
 from haop.monitoring.snapshot import Sampler
 from haop.postgres import examine
+from haop.postgres.connection import query
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -35,6 +36,10 @@ def test_hazards_raise_alerts_until_they_are_repaired(folder):
 
         on_primary("CREATE DATABASE sorted TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'es' ENCODING 'UTF8'")
         assert observe(sampler) == (set(), True)
+
+        on_primary("UPDATE pg_database SET datcollversion = NULL WHERE datname = 'sorted'")  # as musl leaves it
+        ((change,),) = support.sql(shop, "db1", query("collations"))
+        assert change.startswith("database sorted (none, now ")
 
         on_primary("UPDATE pg_database SET datcollversion = '1' WHERE datname = 'sorted'")
         with patch.object(sampler, "is_upgrading", return_value=True):
