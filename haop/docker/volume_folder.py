@@ -10,6 +10,7 @@ from haop.system.waiting import wait_until
 
 _SECONDS = 60  # after which the container of a haop that was killed ends
 _START_SECONDS = 5.0
+_opened: dict[str, Path] = {}
 
 
 def reach(containers: Containers, volume: str, image: str) -> Path:
@@ -21,6 +22,8 @@ def reach(containers: Containers, volume: str, image: str) -> Path:
     Raises:
         OSError: this process does not see those of containers.
     """
+    if volume in _opened and _opened[volume].stat().st_nlink:  # else it was removed
+        return _opened[volume]
     client = containers.client
     with translate_errors(f"open the volume {volume}"):
         folder = Path(client.inspect_volume(volume)["Mountpoint"])
@@ -36,7 +39,8 @@ def reach(containers: Containers, volume: str, image: str) -> Path:
             wait_until(
                 lambda: not _is_closed(mount), deadline=_START_SECONDS, pause=0.01, waiting_for=f"access to {volume}"
             )
-            return Path(f"/proc/self/fd/{os.open(mount, os.O_RDONLY | os.O_DIRECTORY)}")
+            _opened[volume] = Path(f"/proc/self/fd/{os.open(mount, os.O_RDONLY | os.O_DIRECTORY)}")
+            return _opened[volume]
         finally:
             temporary.remove(client, container)
 

@@ -57,4 +57,6 @@ def backups_await_up(project: Project) -> bool:
 def has_its_role(project: Project) -> bool:
     """Whether the cluster is still the source, or the follower, as which the guard has opened it."""
     own = relation.read(project.records)
-    return own is None or own.stage is (Stage.FOLLOWER if project.spec.follows else Stage.SOURCE)
+    if own is None:
+        return not (relation.is_lost(project.records) and project.spec.has_link)
+    return own.stage is (Stage.FOLLOWER if project.spec.follows else Stage.SOURCE)

@@ -26,9 +26,9 @@ class OtherMachine:
             return error.message
         if self._follows or (found and found.stage is not Stage.SOURCE):
             return f"this cluster does not take the writes{f'; {found.peer} does' if found else ''}"
-        if not found:
+        if relation.is_lost(self._records):
             return "the record of which machine takes the writes is missing"
-        if time.monotonic() < self._undecided_until:
+        if found and time.monotonic() < self._undecided_until:
             contact = relation.contact(self._records)
             if not (contact and contact.is_decided and abs(time.time() - contact.at) < _FRESH_SECONDS):
                 return f"the nodes wait to hear whether {found.peer} was promoted"

@@ -150,6 +150,11 @@ def exists(records: Path) -> bool:
     return _file(records).path.exists()
 
 
+def is_lost(records: Path) -> bool:
+    """Whether the record is missing although the relation has not ended: `forget` removes its folder, too."""
+    return (records / FOLDER).is_dir() and not exists(records)
+
+
 def stage_of(records: Path) -> Stage | None:
     """None also if the record cannot be read; a finding reports that."""
     with suppress(Damaged, OSError):

@@ -19,6 +19,8 @@ from haop.errors import HaopError
 from haop.system.tolerance import tolerated
 
 _LARGE_BYTES, _FREE_BYTES = 2**20, 2**26  # a large file must leave room for the servers on that disk
+_SPARED_BYTES = 2**30  # the same for `catch_up`, after which no node frees that space
+_ATTEMPTS, _RETRY_SECONDS = 2, 300.0  # each search may start a container
 _REMOVAL_SECONDS = 2.0  # within which `rm -r` of the whole folder reaches its marker
 _OUTDATED = "the newest records would not survive the loss of the cluster's home"
 _attached: dict[Path, "Mirror"] = {}
@@ -51,6 +53,7 @@ class Mirror:
         self._volatile = volatile
         self._found: Path | None = None
         self._has_searched = False
+        self._failures, self._failed_at = 0, 0.0
 
     def copy(self, path: Path) -> None:
         """Make the copy of a file or folder what the original is, also if that is gone. Raises `OSError`."""
@@ -78,7 +81,7 @@ class Mirror:
                 if path.is_dir():  # links lead to the empty ones, too
                     _make_folder(path, copy)
                 elif _version(path) != _version(copy) and self._is_whole(self.folder):
-                    _replace(path, copy, flush=path.name not in self._volatile)
+                    _replace(path, copy, flush=path.name not in self._volatile, spared=_SPARED_BYTES)
 
     def prune(self) -> None:
         """Remove the copies of what was removed, unless the whole folder is being removed."""
@@ -108,10 +111,19 @@ class Mirror:
 
     def _target(self, *, again: bool = False) -> Path | None:
         if not self._is_whole(self._found) and (again or not self._has_searched):
-            with tolerated(_OUTDATED, HaopError, OSError):
-                self._found = self._find()
+            self._search()
             self._has_searched = True
         return self._found if self._is_whole(self._found) else None
+
+    def _search(self) -> None:
+        if self._failures >= _ATTEMPTS and time.monotonic() < self._failed_at + _RETRY_SECONDS:
+            return
+        with tolerated(_OUTDATED, HaopError, OSError):
+            self._found = self._find()
+            self._failures = 0
+            return
+        self._failures += 1
+        self._failed_at = time.monotonic()
 
     def _is_whole(self, folder: Path | None) -> bool:
         return folder is not None and os.path.isdir(folder / self._marker)  # noqa: PTH112 - it never raises
@@ -164,7 +176,7 @@ def _replace_now(source: Path, target: Path) -> None:
     while source.exists():
         _cancel_others(target)
         try:
-            _replace(source, target, flush=True)
+            _replace(source, target, flush=True, spared=_FREE_BYTES)
         except FileNotFoundError:
             if not target.parent.is_dir():  # else another writer has cancelled this one
                 raise
@@ -178,14 +190,14 @@ def _cancel_others(target: Path) -> None:
         temporary.unlink(missing_ok=True)
 
 
-def _replace(source: Path, target: Path, *, flush: bool) -> None:
+def _replace(source: Path, target: Path, *, flush: bool, spared: int) -> None:
     _make_folder(source.parent, target.parent)
     temporary = target.with_name(f".{target.name}.{os.urandom(6).hex()}")
     try:
         # In this order, for `_cancel_others`.
         with temporary.open("xb") as new, open(source, "rb", opener=_open_itself) as old:
             status = os.fstat(old.fileno())
-            if status.st_size > _LARGE_BYTES and shutil.disk_usage(target.parent).free < status.st_size + _FREE_BYTES:
+            if status.st_size > _LARGE_BYTES and shutil.disk_usage(target.parent).free < status.st_size + spared:
                 raise OSError(ENOSPC, os.strerror(ENOSPC))
             os.fchmod(new.fileno(), status.st_mode & 0o777)
             shutil.copyfileobj(old, new)

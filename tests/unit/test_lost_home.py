@@ -6,10 +6,12 @@ import shutil
 import subprocess
 import sys
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from haop.engines import discarded_wal
+from haop.guard.failed_services import has_its_role
 from haop.guard.other_machine import OtherMachine
 from haop.project import applied, relation
 from haop.system import mirror, state_file
@@ -91,9 +93,29 @@ def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
     assert mirrored(home) == {"last": b"db2"}
 
 
-def test_a_guard_that_has_lost_its_relation_does_not_act(home):
+def test_a_guard_that_has_lost_its_relation_does_not_act_but_one_whose_relation_has_ended_does(home):
     project = SimpleNamespace(records=home, spec=SimpleNamespace(follows=False, has_link=True))
+    (home / relation.FOLDER).mkdir()
     assert "is missing" in OtherMachine(project).why_wait()
+    assert not has_its_role(project)
+    relation.forget(home)
+    assert (OtherMachine(project).why_wait(), has_its_role(project)) == (None, True)
+
+
+def test_a_mirror_that_cannot_be_opened_is_not_tried_in_each_round(home):
+    find = Mock(side_effect=OSError("hidden"))
+    closed = mirror.Mirror(home, find, marker="applied", ignored=[], volatile=[])
+    for _ in range(10):
+        closed.catch_up()
+    assert find.call_count == 2
+
+
+def test_old_wal_leaves_the_servers_room(home, monkeypatch):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=2**29))
+    (home / "segment").write_bytes(bytes(2**21))
+    (home / "last").write_text("db1")
+    mirror.of(home).catch_up()
+    assert [*mirrored(home)] == ["last"]
 
 
 def test_saved_wal_is_in_the_mirror_before_the_node_loses_it(home):
