@@ -47,7 +47,8 @@ def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> A
         hint = _then_undo("remove the cause")
         raise Refused(f"{lines.service} would not start without haop's lines: {error.message}", hint=hint) from error
     version = _variables(containers, image).get("PG_MAJOR")
-    if version == adopted and (state.dump or adopted == present):
+    has_other_library = _has_other_library(containers, image, node_image(spec))  # also after a minor upgrade
+    if version == adopted and (state.dump or (adopted == present and not has_other_library)):
         _require_mount(lines, service, state.taken)
         return None
     if "db1" not in spec.application.volumes:
@@ -60,7 +61,7 @@ def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> A
         problem = f"would not find the cluster's data, which are in {spec.application.volumes['db1']}"
     elif PurePosixPath(place.before).is_relative_to(place.after):
         problem = "has the folder of db1 as its PGDATA"
-    elif _has_musl(containers, image) != _has_musl(containers, node_image(spec)):
+    elif has_other_library:
         problem = "has another C library than the nodes, so its indexes of text would be wrong"
     else:
         _require_valid_command(containers, image, service, place)
@@ -70,6 +71,12 @@ def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> A
 
 def _variables(containers: Containers, image: str) -> dict[str, str]:
     return dict(entry.partition("=")[::2] for entry in containers.image_environment(image))
+
+
+def _has_other_library(containers: Containers, image: str, of_nodes: str) -> bool:
+    if containers.image_id(of_nodes) in {None, containers.image_id(image)}:
+        return False
+    return _has_musl(containers, image) != _has_musl(containers, of_nodes)
 
 
 def _has_musl(containers: Containers, image: str) -> bool:
