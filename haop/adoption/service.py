@@ -13,14 +13,13 @@ from haop.docker.containers import ADOPTED, GUEST
 from haop.endpoint import guest
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
-from haop.errors import HaopError
+from haop.errors import CommandFailed, HaopError
 from haop.model.service import State
 from haop.operations import render
 from haop.project import STATE, claims, identity, replacement
 from haop.project.records import ADOPTION
 from haop.system import state_file
 from haop.system.progress import Progress
-from haop.system.tolerance import tolerated
 
 
 def update_lines(cluster: Cluster, progress: Progress) -> bool:
@@ -109,11 +108,19 @@ def start(cluster: Cluster, progress: Progress) -> None:
         return
     if cluster.runtime.state(name).state is not State.RUNNING:
         restore_files(cluster, progress)
-        with tolerated("haop's lines were not updated", HaopError, OSError):
-            update_lines(cluster, progress)
-        with progress.step(f"start {state.override.service}"):
-            application.start(state.override.project, state.override.service)
-            cluster.runtime.containers(name).exists(name)  # finds the new container
+        try:
+            _start_container(cluster, state.override, progress)
+        except CommandFailed:
+            # Not beforehand: new lines may need a pull or a build, and a promotion must not depend on a registry.
+            if not update_lines(cluster, progress):
+                raise
+            _start_container(cluster, state.override, progress)
+
+
+def _start_container(cluster: Cluster, lines: Override, progress: Progress) -> None:
+    with progress.step(f"start {lines.service}"):
+        application.start(lines.project, lines.service)
+        cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new container
 
 
 def restore_files(cluster: Cluster, progress: Progress) -> None:
