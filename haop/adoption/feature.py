@@ -20,9 +20,11 @@ class AdoptionFeature(Feature):
         adopted_volume.replace_lost(cluster, progress)
         if not cluster.project.spec.application.service:
             return cluster
-        from haop.adoption import hand_over, passwords, renamed, service
+        from haop.adoption import gitignore, hand_over, passwords, renamed, service
         from haop.adoption.record import Record
 
+        with tolerated("git may not ignore .env", OSError):
+            gitignore.provide(cluster.project.root, cluster.project.spec)
         service.restore_files(cluster, progress)
         hand_over.reclaim(cluster, progress)
         state = Record.read(cluster.project.root)

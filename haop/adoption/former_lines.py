@@ -13,13 +13,10 @@ from haop.model import named_folder
 _EXTENDS = re.compile(r"(?m)^( +)extends:.*?(\r?\n)(?:\1[ }].*\n)*")
 
 
-def is_former(text: str) -> bool:
-    return bool(_EXTENDS.search(text))
-
-
 def converted(text: str, entries: Mapping[str, Sequence[str]]) -> str:
     """With the keys of that file, and with these entries under the keys that both had."""
-    if not (found := _EXTENDS.search(text)):
+    found = _EXTENDS.search(text)
+    if not (found and named_folder.folder_in(found[0])):  # any other `extends` is the user's
         return text
     indent, newline = found.groups()
     keys = {named_folder.KEY: named_folder.folder_in(text), **guest.KEYS}

@@ -42,7 +42,7 @@ def declared(own_project: Project, lines: Override) -> str | None:
         HaopError: Compose cannot read the files.
     """
     project, cache = lines.project, own_project.state / _CACHE
-    paths = (*project.files, *(project.env_files or [f"{project.folder}/.env"]))
+    paths = (*override.files_of(lines), *(project.env_files or [f"{project.folder}/.env"]))
     version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
     with suppress(OSError, ValueError, KeyError):
         if (known := json.loads(cache.read_bytes()))["files"] == version:

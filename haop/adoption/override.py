@@ -106,7 +106,10 @@ def write(override: Override, volume: str) -> None:
 
 def move(old: Override, new: Override, volume: str) -> None:
     """As `write`, and take the lines out of their former file. First that: Compose rejects them if it reads both."""
-    if not is_written(old) or old.file == new.file:
+    if is_written(old) and old.file == new.file:
+        update(new)
+        return
+    if not is_written(old):
         write(new, volume)
         return
     file = Path(old.file).resolve()
@@ -127,8 +130,16 @@ def located(override: Override, root: Path) -> Override:
         if is_read:
             copy = copy_path(str(file), root) if without_lines(file).strip() else None
             override = replace(override, file=str(file), copy=copy)
-    files = [*dict.fromkeys([*(files or [str(default_file(folder))]), override.file])]
-    return replace(override, project=replace(override.project, files=files), text=written(override) or override.text)
+    project = replace(override.project, files=files_of(override))
+    return replace(override, project=project, text=written(override) or override.text)
+
+
+def files_of(override: Override) -> list[str]:
+    """The files of its start, also if Compose chooses them."""
+    files = [*override.project.files]
+    if not files and (default := default_file(Path(override.project.folder))):
+        files.append(str(default))
+    return [*dict.fromkeys([*files, override.file])]
 
 
 def copy_path(file: str, root: Path) -> str:
@@ -235,8 +246,7 @@ def project_without_lines(override: Override, private: Path) -> Iterator[Compose
     """The project of the user's own files, for the duration of the block."""
     file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
     text = without_lines(file)
-    chosen = dict.fromkeys([str(default_file(Path(override.project.folder))), override.file])  # by Compose
-    files = [str(own) if each == override.file else each for each in override.project.files or chosen]
+    files = [str(own) if each == override.file else each for each in files_of(override)]
     with application.temporary(own, text.decode() if text.strip() else "services: {}"):
         yield replace(override.project, files=files)
 

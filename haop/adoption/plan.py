@@ -12,7 +12,19 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application, dump, image, override, passwords, problems, record, renamed, rules, start
+from haop.adoption import (
+    application,
+    dump,
+    gitignore,
+    image,
+    override,
+    passwords,
+    problems,
+    record,
+    renamed,
+    rules,
+    start,
+)
 from haop.adoption.container import connect_client
 from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark
 from haop.adoption.unfinished import outdated_folder
@@ -29,7 +41,6 @@ from haop.project import CONFIG, adopted_projects, env_file, load, rendering
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import NO_PROGRESS, Progress
 
-_IGNORES_ITSELF = "# This file too: a checkout of an older commit would remove it, and leave .env.\n.gitignore\n"
 _FIELD = r"(?:\\.|[^:\\])*"
 
 
@@ -241,7 +252,7 @@ def files(adoption: Adoption) -> dict[str, str]:
     """The files of the new project."""
     rendered = init.with_protection(rendering.project(adoption.spec), adoption.protection)
     if adoption.override:
-        rendered[".gitignore"] += _IGNORES_ITSELF
+        rendered[gitignore.NAME] = gitignore.text(adoption.spec)
     return {**rendered, ".env": env_file.with_values(rendered[".env"], adoption.environment)}
 
 

@@ -82,9 +82,11 @@ def with_files(project: ComposeProject, files: Sequence[str]) -> ComposeProject:
 def files_with(file: Path, folder: Path) -> list[str]:
     """The files of a start that reads this one, where no container shows them; none if Compose chooses them."""
     default = override.default_file(folder)
-    if _sets_compose_file(folder) or (default and file in {default, *override.override_files(folder)}):
+    if named := os.environ.get("COMPOSE_FILE"):
+        return [os.path.normpath(folder / name) for name in named.split(os.pathsep)]
+    if default and file in {default, *override.override_files(folder)} and not _sets_compose_file(folder):
         return []
-    for call in scripts.calls(folder):
+    for call in scripts.calls(folder):  # also that of COMPOSE_FILE in .env
         if str(file) in call.files:
             return [*call.files]
     return [str(default), str(file)] if default else [str(file)]

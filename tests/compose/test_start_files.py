@@ -1,11 +1,13 @@
 """Which Compose file gets haop's lines. Compose only reads the files; no container runs."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from haop.adoption import start
+from haop.adoption import override, start
 from haop.adoption.record import ComposeProject, Override
+from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, rendered, written
 
 FILES = {
     "compose.yaml": "name: shop\nservices: {db: {image: postgres, volumes: ['data:/data']}}\nvolumes: {data: {}}",
@@ -38,3 +40,23 @@ def test_lines_go_where_most_starts_read_them(tmp_path, started, script, *, file
     assert (Path(chosen.lines.file).name, chosen.command) == (file, f"docker compose {options}up --detach")
     assert bool(chosen.remarks) == is_remarked
     assert ("---" in chosen.lines.text) == bool(chosen.lines.copy) == (file in FILES)
+
+
+def test_a_repair_replaces_lines_that_extend_a_lost_file(tmp_path):
+    (tmp_path / "compose.yaml").write_text(FILES["compose.yaml"])
+    old = written(tmp_path, ON_ONE_MACHINE_BY_0_3)
+    old = replace(old, project=replace(old.project, files=[str(tmp_path / "compose.yaml"), old.file]))
+    override.move(old, replace(old, text=rendered()), "app_data")
+    assert override.written(old) == rendered()
+
+
+@pytest.mark.parametrize("is_in_shell", [False, True])
+def test_a_copy_of_the_folder_is_read_with_the_files_of_compose_file(tmp_path, monkeypatch, is_in_shell):
+    (tmp_path / "base.yaml").write_text(FILES["compose.yaml"])
+    lines, named = written(tmp_path, rendered()), "base.yaml:compose.override.yaml"
+    if is_in_shell:
+        monkeypatch.setenv("COMPOSE_FILE", named)
+    else:
+        (tmp_path / ".env").write_text(f"COMPOSE_FILE={named}\n")
+    lines = replace(lines, project=replace(lines.project, files=start.files_with(Path(lines.file), tmp_path)))
+    assert override.service_without_lines(lines, tmp_path)["image"] == "postgres"
