@@ -169,10 +169,10 @@ def shipped(folder: str) -> Path:
 
 
 def sources(*templates: str) -> list[Path]:
-    """The files of these templates, and the plain scripts that they include."""
+    """The files of these templates, and the scripts that they include."""
     folder = shipped("templates")
     texts = "".join((folder / name).read_text(encoding="utf-8") for name in templates)
-    return [folder / name for name in (*templates, *re.findall(r"'([\w/]+\.(?:sh|lua))'", texts))]
+    return [folder / name for name in (*templates, *re.findall(r"'([\w/]+\.(?:sh|sh\.j2|lua))'", texts))]
 
 
 def built(name: str, *files: Path, base: str = "") -> str:

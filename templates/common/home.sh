@@ -40,7 +40,7 @@ refill_home() {
     fi
 } 9<"${mirror%/*}"
 
-# Saved WAL may be large: haop copies it later, if there is room.
+# Saved WAL may be large: it is copied later, if there is room.
 begin_mirror() {
     flock 9
     if [ -d "$HAOP_HOME/applied" ] && [ ! -d "$mirror/applied" ]; then

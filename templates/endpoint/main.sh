@@ -6,7 +6,7 @@ serve() {
     for own in /opt/haproxy "${0%/*}/.haproxy"; do
         if [ "$in_container" ] && [ -d "$own" ]; then set -- "$own/haproxy" --library-path "$own/lib" "$own/program"; fi
     done
-    if [ "$in_container" ]; then remedy='run haop up'; else remedy='install its package'; fi
+    if [ "$in_container" ]; then remedy="run haop up"; else remedy='install its package'; fi
     if [ ! -x "$1" ]; then log_line FATAL "haproxy is missing: $remedy" >&2; exit 78; fi
     mkdir -p "$HAOP_STATE"
     end_watchers
