@@ -73,3 +73,18 @@ def test_keeper_gets_no_variable_of_the_services(tmp_path, monkeypatch):
 
     (created,) = containers.client.create_container.call_args_list
     assert "hidden" not in str(created)
+
+
+def test_kept_definition_is_used_only_while_a_keeper_exists(tmp_path, monkeypatch):
+    definition = {"config": {"Image": "pg:17"}}
+    monkeypatch.setattr(definitions, "of", lambda *_: definition)
+    monkeypatch.setattr(definitions, "create", create := Mock())
+    containers = MagicMock()
+    creator = ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock())
+    creator.keep()
+    assert not creator.restore_kept("db1")
+
+    containers.client.containers.return_value = [{"Id": "01", "Labels": {}}]
+
+    assert creator.restore_kept("db1")
+    create.assert_called_once_with(containers, "db1", definition, "pg:17")
