@@ -129,16 +129,21 @@ def _require_valid_command(
 def _what_to_write(cluster: Cluster, state: Record, service: Mapping[str, Any]) -> str:
     spec = cluster.project.spec
     volume, mount, image = spec.application.volumes["db1"], layout(spec.postgres).mount, node_image(spec)
-    steps = [f"write image: {image}"]
+    steps = []
     if "build" in service:
-        steps = [f"base its Dockerfile on PostgreSQL {spec.postgres}, as with FROM {image}"]
+        steps.append(f"base its Dockerfile on PostgreSQL {spec.postgres}, as with FROM {image}")
+    elif service.get("image") != image:
+        steps.append(f"outside haop's lines, write image: {image}")
     targets = [each["target"] for each in override.mounts_of(service, volume)]
     if not targets and not volume.startswith("/"):
         steps.append(f"under the top-level key volumes, give its volume name: {volume} and external: true")
     if mount not in targets:
-        steps.append(f"mount {volume} at {mount}")
+        # A Compose file knows a volume by its key, and not by Docker's name.
+        steps.append(f"mount {volume if volume.startswith('/') else 'its volume'} at {mount}")
     if "PGDATA" in service.get("environment", {}):
         steps.append("remove PGDATA")
+    if not steps:
+        steps.append(f"use an image of PostgreSQL {spec.postgres}, and mount nothing else below {mount}")
     if state.dump:
         steps.append(f"or return to PostgreSQL {state.dump.version}, without the writes since the adoption")
     return _then_undo("; ".join(steps))

@@ -10,7 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import hand_over, override, placeholder, renamed
+from haop.adoption import hand_over, override, placeholder, renamed, start
 from haop.adoption.container import connect_client
 from haop.adoption.image import declared
 from haop.adoption.record import Override, Record
@@ -111,10 +111,9 @@ def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if not application_stack.stopped_at(cluster.project):
         return
     if not any(node.service.put_back for node in status.nodes):
-        yield _note(
-            code="stopped-with-stack",
-            message="the nodes were stopped with your stack; to start: docker compose up --detach",
-        )
+        lines = hand_over.lines_of(cluster.project)
+        command = start.command(lines) if lines else "docker compose up --detach"
+        yield _note(code="stopped-with-stack", message=f"the nodes were stopped with your stack; to start: {command}")
     for name in cluster.project.spec.application.volumes:
         if status.node(name).service.state is State.STOPPED and (
             why := application_stack.why_incomplete(cluster, name)
@@ -148,13 +147,15 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
     missing = "" if override.is_written(lines) else f"haop's lines are missing in {file}"
     if container and GUEST not in container["Labels"]:
         started = f"{service} was started from the image {container['Image']}, and does not lead to the cluster"
+        if missing:
+            advice = "write them again"
+        else:
+            advice = f"if that was a mistake: {start.command(lines)}; else move haop's lines into a file of that start"
         yield Finding(
             code="service-replaced",
             severity=Severity.ERROR,
             message=f"{missing or f'Compose was run without {file}'}: {started}; the cluster's data are unchanged",
-            hint=Hint(f"write them again: haop adopt {service}", "adopt")
-            if missing
-            else Hint(f"move haop's lines into a file of that start: haop adopt {service}", "adopt"),
+            hint=Hint(f"{advice}: haop adopt {service}", "adopt"),
         )
     elif missing:
         yield _note(

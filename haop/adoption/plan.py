@@ -102,7 +102,7 @@ def plan(
     if options.stop_with_stack and obstacle:
         raise Refused(f"--stop-with-stack: {obstacle}", hint="leave that option out")
     check_version()
-    config = _config(old) if in_place else {}
+    config = _config(old, has_named_files=bool(options.files)) if in_place else {}
     old = replace(old, image_name=config.get("image", old.image_name))  # Podman writes it out
     known = known_passwords(old, server, options.passwords)
     reasons = problems.of_server(old, server, options.nodes, known)
@@ -261,13 +261,15 @@ def _name(old: OldContainer) -> str:
     return f"{name_from(Path(old.stack or old.name))[:28].rstrip('-')}-ha"
 
 
-def _config(old: OldContainer) -> Mapping[str, Any]:
+def _config(old: OldContainer, *, has_named_files: bool) -> Mapping[str, Any]:
     assert old.project
     assert old.service
     try:
         return application.service(old.project, old.service)
     except CommandFailed as error:
         hint = "set the variables that `docker compose config` needs in this shell"
+        if has_named_files:
+            hint = f"give every -f that you give to docker compose, in the same order; or {hint}"
         raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
 
 

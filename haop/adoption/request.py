@@ -54,9 +54,11 @@ def run_repair(plan: repair.Repair, operator: Operator) -> None:
     if plan.record.dump and (plan.is_replaced or not plan.is_written):
         operator.warn(f"what was written without haop's lines is in {plan.record.taken.volume}, and not in the cluster")
     operator.confirm(f"Start {lines.service} with haop's lines in {Path(lines.file).name}?")
+    result = f"{lines.service} leads to the cluster again"
     if assessment := repair.execute(plan, operator):
         _report(operator, assessment, "the data are in the cluster")
-    operator.remark(f"{lines.service} leads to the cluster again")
+        result += f"; if your other services are stopped: {plan.start.command}"
+    operator.remark(result)
 
 
 def replace_data(cluster: Cluster, action: str, named: str | None, operator: Operator, *, dry_run: bool) -> None:

@@ -70,7 +70,13 @@ def choose(lines: Override, started: ComposeProject, volume: str, root: Path, *,
         text = override_text.as_further_document(text)
     placed = replace(lines, project=project, file=file, copy=copy, text=text)
     remarks = _remarks(placed, [way for way in others if way not in served[file]])
-    return Start(lines=placed, command=_command(placed, own.name), remarks=tuple(remarks))
+    up = _command(placed, has_default_name=own.name == project.name)
+    return Start(lines=placed, command=up, remarks=tuple(remarks))
+
+
+def command(lines: Override) -> str:
+    """The command that starts the stack with these lines. It does not ask Compose, so its `-p` may be needless."""
+    return _command(lines, has_default_name=renamed.has_default_name(lines.project))
 
 
 def with_files(project: ComposeProject, files: Sequence[str]) -> ComposeProject:
@@ -208,10 +214,10 @@ def _remarks(lines: Override, unserved: Sequence[_Way]) -> Iterator[Remark]:
             )
 
 
-def _command(lines: Override, default_name: str) -> str:
+def _command(lines: Override, *, has_default_name: bool) -> str:
     project, words = lines.project, ["docker", "compose"]
     folder, files = Path(project.folder), [*map(Path, project.files)]
-    if project.name != default_name:
+    if not has_default_name:
         words += ["-p", project.name]
     if files[0].parent != folder:
         words += ["--project-directory", "."]

@@ -513,9 +513,8 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             if service.state is State.UNKNOWN:
                 hint = SILENT_HOST
             elif guest := spec.sidecars[name].guest_of:
-                hint = Hint(
-                    f"in your folder: docker compose up --detach {guest}; if that fails: haop adopt {guest}", "adopt"
-                )
+                start = f"in your folder, with any -f that you use: docker compose up --detach {guest}"
+                hint = Hint(f"{start}; if that fails: haop adopt {guest}", "adopt")
             hint = start_hint(service.problem, hint)
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own

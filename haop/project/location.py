@@ -16,6 +16,10 @@ from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUES
 from haop.system import privileges
 
 
+class FolderLost(Refused):
+    """The project folder that an application's Compose files name is missing."""
+
+
 def find(start: Path) -> Path:
     """The project folder of `start`: the nearest folder, from there upwards, that has or had a `haop.toml`.
 
@@ -37,7 +41,7 @@ def find(start: Path) -> Path:
     if len(adopted) == 1:
         return adopted[0]
     if lost := next((folder for folder in named if not os.path.lexists(folder)), None):
-        raise Refused(
+        raise FolderLost(
             f"no {CONFIG} in {start}: the folder {lost.name}, which your Compose files name, is missing",
             hint=f"write it again: haop join {shlex.quote(str(lost))}",
         )

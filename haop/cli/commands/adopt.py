@@ -167,12 +167,15 @@ def _require_alone(actions: list[str], *, has_settings: bool) -> None:
 
 
 def _require_project(ctx: typer.Context, prefix: str) -> None:
-    from haop import project
+    from haop.project import location
 
     try:
-        project.find(folder(ctx))
+        location.find(folder(ctx))
+    except location.FolderLost:
+        raise
     except Refused as error:
-        raise Refused(f"{prefix}no adopted cluster in {folder(ctx).resolve()}") from error
+        hint = Hint("if haop's folder was lost, as by git clean, first restore it: haop adopt SERVICE", "adopt")
+        raise Refused(f"{prefix}no adopted cluster in {folder(ctx).resolve()}", hint=hint) from error
 
 
 def _ask_to_stop_with_stack() -> bool:
