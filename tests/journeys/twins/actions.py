@@ -10,6 +10,8 @@ from tests.journeys.twins.stack import COMPOSE_FILE
 _ROWS = "-XAtc 'SELECT note FROM orders ORDER BY id'"
 # After a build, the containerd store no longer has the image of a container that was not recreated.
 _ON_LATEST_IMAGES = f"{UP}; until sql 'SELECT 1'; do sleep 0.5; done"
+# Docker calls a container that was paused unhealthy until its next check, and `up` would fail.
+_AFTER_PAUSE = "while compose ps db | grep unhealthy; do sleep 0.5; done"
 
 # They leave the stack running, and print the same on both twins.
 QUERIES = {
@@ -51,7 +53,7 @@ COMMANDS = {
     "volumes": "compose volumes",
     "events": "db true; grep --max-count 1 exec_die <(timeout 60 $compose events --since 1m db 2>&1)",
     "export": "compose export db | wc --bytes",
-    "commit": f"{_ON_LATEST_IMAGES}; compose commit db snapshot; docker rmi snapshot",
+    "commit": f"{_ON_LATEST_IMAGES}; compose commit db snapshot; docker rmi snapshot; {_AFTER_PAUSE}",
     "dry-run": "compose --dry-run down --volumes",
     "clusterdb": "db clusterdb -U $role $database",
     "reindexdb": "db reindexdb -U $role --table orders $database",
@@ -82,7 +84,7 @@ COMMANDS = {
 ROUTINES = {
     "restart": "compose restart",
     "restart-db": "compose restart --no-deps --timeout 1 db",
-    "pause": "compose pause; compose unpause",
+    "pause": f"compose pause; compose unpause; {_AFTER_PAUSE}",
     "kill-hup": routines.reload_by_signal,
     "up-attached": """
         compose stop
