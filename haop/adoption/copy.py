@@ -51,7 +51,7 @@ def plan(original: Record, folder: Path, project_folder: str) -> Copy:
     """
     assert original.override
     there = original.override
-    lines = _with_paths_in(folder, there, project_folder)
+    lines = with_paths_in(folder, there, project_folder)
     _require_files(lines, there)
     config = _configuration(lines, there)
     lines = replace(lines, project=replace(lines.project, name=config["name"]))
@@ -65,7 +65,9 @@ def plan(original: Record, folder: Path, project_folder: str) -> Copy:
     )
 
 
-def _with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:
+def with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:
+    """The lines in a copy of the application's folder."""
+
     def here(path: str) -> str:
         return renamed.moved(path, there.project.folder, str(folder))
 

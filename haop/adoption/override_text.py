@@ -25,6 +25,7 @@ _DISABLED_BY_0_3 = re.compile(rf"(?m)^( *)# (?=(?:networks:(?: \[.*{NETWORK}\])?
 _FILES_VOLUME = re.compile(rf"(?m)^ +{guest.VOLUME}:[\s{{]+name: ([\w.-]+)")
 _EMPTY_VOLUME = re.compile(r"(?m)^( +)haop-empty:(?: .*?)?(\r?\n)")
 _FOLDER = re.compile(rf"(?m)^( +){named_folder.KEY}:.*?(\r?\n)")
+_OWN_IMAGE = re.compile(r"(?m)^ +(image|pull_policy|build):")  # the user has added it to the lines
 _IMAGE = re.compile(r"(?m)^ +image: (.*)\n +pull_policy: missing.*\n +build: !reset.*\n")
 
 
@@ -109,7 +110,7 @@ def _with_files_volume(text: str, name: str) -> str:
 
 def _with_image(text: str, image: str | None) -> str:
     """Neither a pull nor a build of the service may give the nodes' tag to another image."""
-    if not image:
+    if not image or _OWN_IMAGE.search(_IMAGE.sub("", text)):
         return _IMAGE.sub("", text)
     if (found := _IMAGE.search(text)) and found[1].strip("\"'\r") == image:
         return text

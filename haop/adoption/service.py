@@ -1,11 +1,11 @@
 """Keeps the lines of an adopted service up to date, and replaces its container where the old one does not do."""
 
+import os
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 
-from haop.adoption import application, current_lines, findings, hand_over, override, placeholder
+from haop.adoption import application, copy, current_lines, findings, hand_over, override, placeholder
 from haop.adoption.container import connect_client
 from haop.adoption.record import Override, Record
 from haop.cluster import Cluster
@@ -27,14 +27,23 @@ def update_lines(cluster: Cluster, progress: Progress) -> bool:
     project = cluster.project
     if not ((lines := hand_over.lines_of(project)) and (before := override.written(lines))):
         return False
-    current = current_lines.of(project, lines)
-    if is_outdated := current.text != before:
-        current_lines.provide_volume(cluster, progress)
-        with progress.step(f"update haop's lines in {Path(lines.file).name}"):
-            override.update(current)
+    current = _updated(cluster, lines, progress)
     if current != lines:
         hand_over.remember(project, current)
-    return is_outdated
+    # A deployment may run from a new checkout each time, which has the lines as they were committed.
+    here = copy.with_paths_in(project.root.parent, lines, project.root.name)
+    if here.file != lines.file and override.named_folder(here) == project.root:
+        _updated(cluster, here, progress)
+    return current.text != before
+
+
+def _updated(cluster: Cluster, lines: Override, progress: Progress) -> Override:
+    current = current_lines.of(cluster.project, lines)
+    if current.text != override.written(lines):
+        current_lines.provide_volume(cluster, progress)
+        with progress.step(f"update haop's lines in {os.path.relpath(lines.file, cluster.project.root.parent)}"):
+            override.update(current)
+    return current
 
 
 def renew(cluster: Cluster, progress: Progress) -> None:

@@ -45,7 +45,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 def _stopped(cluster: Cluster, places: Sequence[str]) -> Finding:
     """A spare copy of the application may be stopped, but not every one."""
     service, where = cluster.project.spec.application.service, " and ".join(places)
-    start = f"in the folder of your Compose file: docker compose up --detach {service}" if service else only_up()
+    start = f"in your folder, with any -f that you use: docker compose up --detach {service}" if service else only_up()
     return Finding(
         code="addon-down",
         severity=Severity.WARNING,
@@ -70,7 +70,7 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterat
         )
     elif (service or endpoint.place) and _is_outdated(cluster, endpoint):
         force = " --force-recreate" if endpoint.place else ""  # `haop up` cannot change another machine's lines
-        own = f"in the folder of your Compose file{where}: docker compose up --detach{force} {service}"
+        own = f"in your folder{where}, with any -f that you use: docker compose up --detach{force} {service}"
         yield Finding(
             code="restart-needed",
             severity=Severity.INFO,

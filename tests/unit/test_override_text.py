@@ -190,3 +190,8 @@ def test_a_clone_gets_a_gitignore_and_an_edited_one_stays(tmp_path, over_hosts):
     file.write_text("*")
     gitignore.provide(tmp_path, spec())
     assert file.read_text() == "*"
+
+
+def test_an_image_that_the_user_has_written_into_the_lines_stays():
+    text = rendered().replace("    init:", "    image: mine\n    init:")
+    assert converted(text, "haop", spec(), "postgres:18") == text

@@ -45,7 +45,9 @@ def git_clean_warning(project: Project) -> Iterator[Part]:
 def joined(done: Joined, working_folder: Path) -> Result:
     root, spec = done.project.root, done.project.spec
     if service := spec.hosts and spec.application.service:
-        return Result([Text(f"on this machine {service} leads to {spec.name}; next: docker compose up --detach")])
+        return Result(
+            [Text(f"on this machine {service} leads to {spec.name}; next, with any -f: docker compose up --detach")]
+        )
     if done.host:
         return Result([Text(f"read .env and the cluster's CA from {done.host}; next: haop status")])
     files = f"wrote {summary(done.written)}" if done.written else "no file was missing"
