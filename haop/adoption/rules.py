@@ -341,8 +341,8 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
         yield Remark(
             code="exec-password",
             message=f"in `docker compose exec {old.service}`, "
-            f"pgbench and the like need the password of {', '.join(others)}",
-            hint="psql, pg_dump and pg_restore do not",
+            f"a URL or connection string needs the password of {', '.join(others)}",
+            hint="with the option -U, psql, pg_dump and the like do not",
         )
     if spec.application.stops_nodes:
         yield Remark(

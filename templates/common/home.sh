@@ -26,7 +26,7 @@ is_home_lost() {
     [ -d "$mirror/applied" ] && [ ! -d "$HAOP_HOME/applied" ] && [ ! -L "$HAOP_HOME" ]
 }
 
-# await_commands [-n]: a command that was running has lost its locks with the home.
+# await_commands -x|-n, as for flock: a command that was running has lost its locks with the home.
 await_commands() {
     if is_home_lost; then flock "$@" 8 8<"$mirror/applied"; fi
 }
