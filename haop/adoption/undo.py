@@ -28,6 +28,7 @@ from haop.project import CONFIG, ENV, STATE, applied, guard_hold, relation
 from haop.project.audit import audited
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.files import sync_folder
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.upgrade import databases
@@ -193,8 +194,8 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
     shutil.rmtree(cluster.project.stack, ignore_errors=True)
     (root / "haop.toml").rename(root / "haop.toml.undone")
     undone = root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
-    state_file.sync_folder(undone)
-    state_file.sync_folder(undone.parent)
+    sync_folder(undone)
+    sync_folder(undone.parent)
     return undone
 
 

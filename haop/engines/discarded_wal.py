@@ -14,6 +14,7 @@ from haop.model.lsn import Lsn
 from haop.project import SALVAGE, STATE, Project, locks, losses
 from haop.system import mirror, state_file
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.files import sync_folder
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -117,11 +118,11 @@ def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path,
                     losses.add(project, _loss(meta, target))
                 elif (report := partial / name / "loss.json").exists():  # under Patroni; etcd may have lost its copy
                     losses.add_reported(project, losses.Loss(**json.loads(report.read_bytes())))
-                state_file.sync_folder(partial / name)
+                sync_folder(partial / name)
                 (partial / name).rename(target)
             mirror.copy(target)
         if names:
-            state_file.sync_folder(home)
+            sync_folder(home)
             store.discard(node, names)
     finally:
         if partial.exists():

@@ -18,6 +18,7 @@ from haop.guard import private_file, process
 from haop.guard.process import GuardProcess
 from haop.project import CONFIG, Project
 from haop.system import privileges, state_file
+from haop.system.files import sync_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 
@@ -142,7 +143,7 @@ def install(project: Project) -> GuardProcess:
         for folder in filter(
             Path.is_dir, (_boot_link(unit).parent, unit.parent, _LINGERING)
         ):  # what systemd has written
-            state_file.sync_folder(folder)
+            sync_folder(folder)
         return wait_until(
             lambda: _running_guard(project),
             deadline=_START_SECONDS,

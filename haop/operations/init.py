@@ -28,6 +28,7 @@ from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.files import sync_folder
 
 ALLOW_REMARK = (
     "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
@@ -291,7 +292,7 @@ def _write_new(folder: Path, files: dict[str, str]) -> None:
                 file.write(files[name])
                 file.flush()
                 os.fsync(descriptor)
-        state_file.sync_folder(folder)
+        sync_folder(folder)
     except OSError:
         for path in written:
             path.unlink()

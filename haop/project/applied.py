@@ -15,6 +15,7 @@ from typing import TypeAlias
 
 from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, own_folder, placement, records
 from haop.system import package, state_file
+from haop.system.files import sync_folder
 
 Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
 
@@ -147,13 +148,13 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
         state_file.replace(folder / name / path, content, mode=0o600 if private else 0o644)
     for each in (folder / name, *(path for path in (folder / name).rglob("*") if path.is_dir())):
         each.chmod(0o755)  # whatever the umask is
-        state_file.sync_folder(each)
+        sync_folder(each)
     (link := folder / NEXT).unlink(missing_ok=True)
     link.symlink_to(name)
     if current.is_dir() and not current.is_symlink():  # a copy of the folder has followed the link
         shutil.rmtree(current)
     link.replace(current)
-    state_file.sync_folder(folder)
+    sync_folder(folder)
     for old in [each for each in folder.iterdir() if each.name not in {CURRENT, name}]:
         shutil.rmtree(old)
 

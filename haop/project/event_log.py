@@ -14,7 +14,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import IO, Any
 
-from haop.system import files, state_file
+from haop.system import files
+from haop.system.files import sync_folder
 
 NAME = "events.jsonl"
 LIMIT = 4 * 2**20
@@ -32,7 +33,7 @@ def append(state: Path, values: Values) -> None:
     line = (json.dumps(values) + "\n").encode()
     if not state.is_dir():  # not its parents: the project's folder may have been renamed
         state.mkdir(mode=0o755, exist_ok=True)
-        state_file.sync_folder(state.parent)
+        sync_folder(state.parent)
     while not _try_append(state, line):
         pass
 
@@ -46,7 +47,7 @@ def _try_append(state: Path, line: bytes) -> bool:
         trail.flush()
         os.fsync(trail.fileno())
         if size == 0:
-            state_file.sync_folder(state)
+            sync_folder(state)
         if trail.tell() > LIMIT:
             with suppress(OSError):  # the event is written; a file that is too long is not an error
                 _rotate(state, trail.fileno())
@@ -109,9 +110,9 @@ def _rotate(state: Path, descriptor: int) -> None:
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(kept)
-            state_file.sync_folder(state)  # before the source of these lines is replaced
+            sync_folder(state)  # before the source of these lines is replaced
         current.replace(last)
-        state_file.sync_folder(state)
+        sync_folder(state)
         if source:
             with kept.open("ab") as file:  # lines that another haop wrote to the rotated file meanwhile
                 file.writelines(line for line in source if _is_permanent(line))

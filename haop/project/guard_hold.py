@@ -18,6 +18,7 @@ from haop.errors import DeadlineExceeded
 from haop.project import Project, actor, locks
 from haop.system import mirror, pids, state_file
 from haop.system.clock import SYSTEM_CLOCK, Moment, moment
+from haop.system.files import sync_folder
 from haop.system.waiting import wait_until
 
 # The reasons of the pauses that `haop up` ends. The guard ends the first two once Docker has started the nodes.
@@ -259,7 +260,7 @@ def end_stop(project: Project) -> None:
 def _restore_kept_pause(project: Project) -> None:
     with suppress(FileNotFoundError):
         _kept_pause_file(project).replace(_pause_file(project))
-        state_file.sync_folder(_pause_file(project).parent)
+        sync_folder(_pause_file(project).parent)
         mirror.follow(_pause_file(project))
         mirror.follow(_kept_pause_file(project))
 

@@ -21,8 +21,9 @@ from typing import Any, Self
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.project import Project, actor
-from haop.system import mirror, pids, state_file
+from haop.system import mirror, pids
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.files import sync_folder
 
 _FLOCK = struct.Struct("hhqqi4x")  # struct flock of Linux: type, whence, start, length, process
 
@@ -180,7 +181,7 @@ def _remove_or_flush(folder: Path) -> None:
     try:
         folder.rmdir()
     except OSError:
-        state_file.sync_folder(folder.parent)
+        sync_folder(folder.parent)
 
 
 def read(path: Path) -> Mapping[str, Any] | None:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from haop.project import event_log, placement
 from haop.system import state_file
+from haop.system.files import sync_folder
 
 _LOG = logging.getLogger(__name__)
 
@@ -105,7 +106,7 @@ def dissolve(home: Path, state: Path) -> None:
     """Move the records back to `.haop`, and delete the home with the applied copy."""
     with _exclusive(home):
         (home / APPLIED).rename(home / f".{APPLIED}")  # from here on the records are those of `.haop`
-        state_file.sync_folder(home)
+        sync_folder(home)
         gather(state, state)
         _mirror(home, state, replaces=True)
         for name in (*_OTHERS, *_LINKED):
@@ -144,7 +145,7 @@ def _link(state: Path, home: Path) -> None:
             state_file.make_folder(home / name, mode=0o700)
         if not (state / name).is_symlink():
             (state / name).symlink_to(home / name)
-    state_file.sync_folder(state)
+    sync_folder(state)
 
 
 def _mirror(source: Path, target: Path, *, replaces: bool = False) -> None:
@@ -172,7 +173,7 @@ def _move(source: Path, target: Path) -> None:
             state_file.make_folder(target.parent, mode=0o700)
             state_file.replace(target, source.read_bytes(), mode=source.stat().st_mode & 0o777)
             os.utime(target, ns=(source.stat().st_atime_ns, source.stat().st_mtime_ns))
-        state_file.sync_folder(target.parent)
+        sync_folder(target.parent)
         state_file.remove(source)
 
 

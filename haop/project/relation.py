@@ -16,6 +16,7 @@ from pathlib import Path
 
 from haop.project.record_file import Damaged, RecordFile
 from haop.system import mirror, state_file
+from haop.system.files import sync_folder
 
 FOLDER = "link"  # among the records
 # In it, the other machine's `haop.toml` and `.env`: the newest ones, and those that this machine has last taken over.
@@ -200,7 +201,7 @@ def keep(records: Path) -> None:
 def forget(records: Path) -> None:
     """Remove the relation, with this machine's key."""
     shutil.rmtree(records / FOLDER)
-    state_file.sync_folder(records)
+    sync_folder(records)
     mirror.follow(records / FOLDER)
 
 

@@ -179,3 +179,18 @@ def built(name: str, *files: Path, base: str = "") -> str:
     """The tag of an image that haop builds: a hash of its files and base image, so that a change causes a rebuild."""
     text = "".join(file.read_text(encoding="utf-8") for file in files) + base
     return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:12]}"
+
+
+def sync_folder(folder: Path) -> None:
+    """Flush a folder's entries to disk. Like PostgreSQL, skip a folder that cannot be read or has no such operation."""
+    try:
+        descriptor = os.open(folder, os.O_RDONLY)
+    except PermissionError:
+        return
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+    finally:
+        os.close(descriptor)

@@ -16,6 +16,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from haop.errors import HaopError
+from haop.system.files import sync_folder
 from haop.system.tolerance import tolerated
 
 _LARGE_BYTES, _FREE_BYTES = 2**20, 2**26  # a large file must leave room for the servers on that disk
@@ -185,7 +186,7 @@ def _replace_now(source: Path, target: Path) -> None:
 
 
 def _cancel_others(target: Path) -> None:
-    """Whoever may have read the former content has a temporary file, and must not rename it later."""
+    """Delete the temporary files of concurrent writers, so that none renames stale content over the target."""
     for temporary in target.parent.glob(f".{target.name}.*"):
         temporary.unlink(missing_ok=True)
 
@@ -209,7 +210,7 @@ def _replace(source: Path, target: Path, *, flush: bool, spared: int) -> None:
     finally:
         temporary.unlink(missing_ok=True)
     if flush:
-        _flush(target.parent)
+        sync_folder(target.parent)
 
 
 def _open_itself(path: str, flags: int) -> int:
@@ -221,7 +222,7 @@ def _make_folder(source: Path, target: Path) -> None:
         _make_folder(source.parent, target.parent)
         target.mkdir(exist_ok=True)
         shutil.copymode(source, target)
-        _flush(target.parent)
+        sync_folder(target.parent)
 
 
 def _remove(path: Path) -> None:
@@ -230,12 +231,4 @@ def _remove(path: Path) -> None:
             shutil.rmtree(path)
         else:
             path.unlink()
-        _flush(path.parent)
-
-
-def _flush(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+        sync_folder(path.parent)

@@ -10,7 +10,8 @@ import threading
 from pathlib import Path
 
 from haop.errors import HaopError
-from haop.system.state_file import make_folder, sync_folder
+from haop.system.files import sync_folder
+from haop.system.state_file import make_folder
 
 _NO_LINK = "haop does not follow links in this folder: the servers' user can change them; move the target here"
 

@@ -5,12 +5,12 @@ haop must be able to record which nodes may be promoted even when the disk is fu
 A durable change also reaches the `mirror` of its folder.
 """
 
-import errno
 import os
 from contextlib import suppress
 from pathlib import Path
 
 from haop.system import mirror
+from haop.system.files import sync_folder
 
 _RESERVED_BYTES = 4096  # one block of most file systems; a longer text needs free space
 
@@ -100,21 +100,6 @@ def make_folder(folder: Path, *, mode: int = 0o755) -> None:
             make_folder(folder.parent)
         folder.mkdir(mode=mode, exist_ok=True)
         sync_folder(folder.parent)
-
-
-def sync_folder(folder: Path) -> None:
-    """Flush a folder's entries to disk. Like PostgreSQL, skip a folder that cannot be read or has no such operation."""
-    try:
-        descriptor = os.open(folder, os.O_RDONLY)
-    except PermissionError:
-        return
-    try:
-        os.fsync(descriptor)
-    except OSError as error:
-        if error.errno != errno.EINVAL:
-            raise
-    finally:
-        os.close(descriptor)
 
 
 def _reserved_path(path: Path) -> Path:

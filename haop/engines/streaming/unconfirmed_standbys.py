@@ -18,6 +18,7 @@ from haop.model.settings import ARCHIVE
 from haop.project import Project
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.files import sync_folder
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -226,7 +227,7 @@ def _write(project: Project, record: _Record) -> None:
     }
     try:
         state_file.write(path, json.dumps(document, indent=2), mode=0o600)
-        state_file.sync_folder(path.parent.parent)
+        sync_folder(path.parent.parent)
     except OSError as error:
         raise HaopError(
             f"cannot record which standbys may lack acknowledged writes: {path}: {error.strerror}",

@@ -22,9 +22,9 @@ from haop.model.service import Service
 from haop.runtimes import fence_marker, kept_wal
 from haop.runtimes.local import logs, preflight, processes
 from haop.system import files, private_files, state_file
+from haop.system.files import sync_folder
 from haop.system.privileges import RunAs
 from haop.system.programs import run
-from haop.system.state_file import sync_folder
 from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
@@ -131,7 +131,7 @@ class LocalFolders:
             temporary.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._chown(temporary)
             temporary.rename(self.home)
-            state_file.sync_folder(self.home.parent)
+            sync_folder(self.home.parent)
         self._chown(self.home)
         if os.path.ismount(home):  # not a link; a newly mounted disk belongs to root
             self._chown(home)
