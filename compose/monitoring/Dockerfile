@@ -2,8 +2,11 @@
 FROM python:3.13-slim
 COPY requirements.txt /opt/haop/
 RUN pip install --no-cache-dir --require-hashes --requirement /opt/haop/requirements.txt && install -d -o 9090 -g 9090 /data
+# rsync copies an application's files to a second machine.
+# No pinned versions: they follow the Debian release, and get its fixes.
+# hadolint ignore=DL3008
+RUN apt-get update && apt-get install --yes --no-install-recommends rsync && rm -rf /var/lib/apt/lists/*
 ARG PROMETHEUS=yes
-# No pinned version: it follows the Debian release, and gets its fixes.
 # hadolint ignore=DL3008
 RUN if [ "$PROMETHEUS" = yes ]; then \
         apt-get update && apt-get install --yes --no-install-recommends prometheus prometheus-postgres-exporter \

@@ -38,6 +38,8 @@ class Link(Sidecar):
 
     port: int = PORT
     peer: Endpoint | None = None  # None: only the other machine can begin a connection
+    files: bool = False  # whether the follower keeps a copy of the application's files
+    exclude: tuple[str, ...] = ()  # places, or paths in them
     image: str | None = None
 
     @classmethod
@@ -46,10 +48,15 @@ class Link(Sidecar):
             return None
         port = table.integer("port", at_least=1, at_most=65535, default=PORT)
         found = _PEER.fullmatch(table.matching("peer", _PEER, 'a host and a port, such as "10.0.0.2:5440"') or "")
+        files = table.flag("files", default=False)
+        exclude = tuple(each.rstrip("/") for each in table.texts("exclude"))
         table.close()
+        if not all(each and each.isprintable() for each in exclude):
+            raise SpecError(table.key("exclude"), 'expected names of volumes and folders, such as ["cache", "./logs"]')
         if found and not 0 < int(found[2]) < 2**16:
             raise SpecError(table.key("peer"), f"expected a port from 1 to 65535, not {found[2]}")
-        return cls(port=port, peer=Endpoint(found[1], int(found[2])) if found else None)
+        peer = Endpoint(found[1], int(found[2])) if found else None
+        return cls(port=port, peer=peer, files=files, exclude=exclude)
 
     def service(self, context: SidecarContext) -> Service:
         """It has `haop.toml` and `.env` for the other machine, which must be able to go on without this one."""

@@ -1,0 +1,65 @@
+"""The folders and volumes that are copied. Only `haop follow` writes this record, on both machines.
+
+It is not in the link's folder, so the other machine cannot add a place.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from haop.follow.config import link_of
+from haop.project import Project
+from haop.project.record_file import RecordFile
+
+COMPOSE_FOLDER = "."
+KEPT_DAYS = 7  # for which the follower keeps a replaced or deleted file
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Place:
+    """One may lie in another; its files then belong to the inner one."""
+
+    name: str  # the same on both machines: ".", "./uploads", "/srv/media", or a volume's key in the Compose file
+    location: str  # on this machine: an absolute path without symbolic links, or Docker's name of a volume
+    maps_operator: bool = False  # the files of one machine's operator belong to the operator of the other
+    labels: Mapping[str, str] = field(default_factory=dict)  # with which Compose would create the volume
+
+    @property
+    def is_volume(self) -> bool:
+        return not self.location.startswith("/")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Places:
+    places: tuple[Place, ...]
+    user: int  # this machine's operator
+    group: int
+    private: tuple[str, ...]  # paths without symbolic links that are never copied, such as haop's folder
+
+
+def record(records: Path) -> RecordFile[Places]:
+    return RecordFile(records / "places.json", Places, "delete it; then on the follower: haop follow --files")
+
+
+def copied(project: Project) -> Places | None:
+    """None unless this cluster takes part in a copy."""
+    link = link_of(project.spec)
+    return record(project.records).read() if link and link.files else None
+
+
+def is_excluded(name: str, exclude: Iterable[str]) -> bool:
+    """Whether `[follow] exclude` leaves out the whole place.
+
+    >>> [is_excluded(name, ["./data", "."]) for name in (".", "./data/cache", "./database", "data")]
+    [True, True, False, False]
+    """
+    return any(name == each or (each != COMPOSE_FOLDER and name.startswith(f"{each}/")) for each in exclude)
+
+
+def excluded_in(name: str, exclude: Iterable[str]) -> list[str]:
+    """The patterns of `[follow] exclude` for paths in that place, relative to it.
+
+    >>> excluded_in("./data", ["./data/*.log", "./logs", "data/tmp"])
+    ['*.log']
+    """
+    return [each.removeprefix(f"{name}/") for each in exclude if each.startswith(f"{name}/")]

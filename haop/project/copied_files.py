@@ -1,0 +1,58 @@
+"""How far a follower's copy of the application's files has come; `haop/follow/application/` makes that copy."""
+
+import json
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from pathlib import Path
+
+from haop.project.record_file import Damaged, RecordFile
+from haop.system import state_file
+
+FOLDER = "link/files"  # among the records
+STATE = "copied.json"
+
+
+class Obstacle(StrEnum):
+    """Why the last round was not complete."""
+
+    SOURCE = "source"  # it does not answer, or refuses
+    DISK = "disk"  # the rest would leave the follower too little room
+    APPLICATION = "application"  # it still runs on a former source
+    OTHER = "other"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopiedFiles:
+    """Times are seconds since 1970, by the follower's clock. Paths begin with the name of their place."""
+
+    term: int  # of the relation; the state of an earlier term says nothing of today's files
+    since: float  # when the copy began in this term
+    copied_at: float | None = None  # the follower has all that the source had then; None: no round was complete
+    source_time: float = 0  # that moment by the source's clock
+    files: int = 0
+    bytes: int = 0
+    obstacle: Obstacle | None = None
+    problem: str | None = None  # the obstacle, in words
+    edited: tuple[str, ...] = ()  # the first of the files that were changed or added on the follower, and stay
+    edited_count: int = 0
+    emptied: tuple[str, ...] = ()  # places that are empty or missing on the source; their files stay on the follower
+    set_aside: tuple[str, ...] = ()  # folders of the copy's container with versions that only the follower had
+    work: str = ""  # what the present round is doing
+    answered: str = ""  # the last request for a round that has ended
+
+
+def container_name(cluster: str) -> str:
+    """That of the copy on a follower. It has the replaced and deleted files in `/store/kept`."""
+    return f"{cluster}-files"
+
+
+def read(records: Path) -> CopiedFiles | None:
+    """None if none was written that can be read."""
+    with suppress(Damaged, OSError):
+        return RecordFile(records / FOLDER / STATE, CopiedFiles).read()
+    return None
+
+
+def write(records: Path, state: CopiedFiles) -> None:
+    state_file.replace(records / FOLDER / STATE, json.dumps(asdict(state)))
