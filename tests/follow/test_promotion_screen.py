@@ -6,7 +6,7 @@ import pytest
 import typer
 
 from haop.cli.output import follow, show
-from haop.follow.promotion import Plan, Way
+from haop.follow.promotion_plan import Plan, Way
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.operations.status import Assessment

@@ -107,10 +107,10 @@ def promote(
       haop promote --accept-loss   if the first machine is lost
     """
     from haop.cli.output import follow as results
-    from haop.follow import promotion
+    from haop.follow import promotion, promotion_plan
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else promotion.COMMAND), Terminal(yes)
-    plan = promotion.plan(cluster, accept_loss=accept_loss)
+    plan = promotion_plan.plan(cluster, accept_loss=accept_loss)
     if dry_run:
         show(results.planned("haop.promote/1", plan.lines or ("complete the promotion",)), as_json)
         return
@@ -120,7 +120,7 @@ def promote(
     elif plan.question:
         terminal.confirm(plan.question)
     if plan.needs_word:
-        promotion.require_still_silent(cluster)
+        promotion_plan.require_still_silent(cluster)
     show(results.promoted(*promotion.run(cluster, plan, terminal), plan), as_json)
 
 

@@ -11,7 +11,7 @@ from haop.cli.output.status import status
 from haop.cluster import Cluster
 from haop.follow.drill import Proof
 from haop.follow.findings import moment
-from haop.follow.promotion import Plan, Way
+from haop.follow.promotion_plan import Plan, Way
 from haop.model.text import elapsed_seconds, one_line, seconds
 from haop.move.services import NEW_REPOSITORY_FINDINGS
 from haop.operations.status import Assessment

@@ -1,0 +1,159 @@
+"""What `haop promote` will do, which depends on the other machine's answer. `promotion.py` does it."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any
+
+from haop.cluster import Cluster
+from haop.errors import ConnectionFailed, Refused
+from haop.follow import channel, findings
+from haop.follow.config import link_of
+from haop.follow.findings import ACCEPT_LOSS
+from haop.model.hint import Hint, only_up
+from haop.model.service import Endpoint
+from haop.model.status import Reachable
+from haop.operations import wishes
+from haop.project import Project, data_version, relation
+from haop.project.relation import Relation, Stage
+
+CHECK_SECONDS = 20.0
+
+
+class Way(Enum):
+    PLANNED = auto()  # the source stops, and follows afterwards
+    FENCING = auto()  # the source answers, but a planned hand-over is not possible
+    ALONE = auto()  # the source does not answer
+    TAKE_BACK = auto()  # of a former source
+    RESUME = auto()  # the promotion is recorded already
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What `haop promote` will do."""
+
+    way: Way
+    peer: str
+    lines: tuple[str, ...] = ()
+    question: str = ""
+    needs_word: bool = False  # the other machine does not answer, so only the operator can know that it is off
+    term: int = 0  # as it was when the plan was made
+
+
+def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
+    """Ask the other machine; changes nothing.
+
+    Raises:
+        Refused: this cluster is no follower; or commits may be lost, and `accept_loss` is false.
+    """
+    project = cluster.project
+    if not (own := relation.read(project.records)):
+        hint = Hint(
+            "while the primary works: haop switchover NODE; after it has failed: haop failover NODE",
+            "failover",
+            "switchover",
+        )
+        raise Refused("this cluster follows no other machine", hint=hint)
+    if own.stage.claims_writes:
+        line = f"this machine takes the writes already; to move them, run haop promote on {own.peer}"
+        return Plan(Way.RESUME, own.peer, (line,) if own.stage is Stage.SOURCE else ())
+    if own.stage is not Stage.FOLLOWER:
+        return _plan_take_back(project, own, accept_loss=accept_loss)
+    if (version := data_version.read(project)) and version != project.spec.postgres:
+        raise Refused(f"the change to PostgreSQL {version} is not applied", hint=only_up("complete it"))
+    if cluster.engine.role_on_disk(name := project.spec.nodes[0].name) is None:
+        raise Refused(f"{name} has no data: its clone is not complete", hint="complete it: haop follow")
+    try:
+        answer = ask(project, {"ask": "check", "must_follow": not accept_loss}, CHECK_SECONDS)
+    except ConnectionFailed as error:
+        return _plan_alone(project, own, error.message, accept_loss=accept_loss)
+    except Refused as error:
+        raise Refused(
+            error.message,
+            hint=Hint(f"{error.hint}; or switch {own.peer} off, then: {ACCEPT_LOSS}", includes=[error.hint]),
+        ) from error
+    if (obstacle := _obstacle(cluster, own, answer)) and not accept_loss:
+        raise obstacle
+    lines = [f"{own.peer} stops, and then follows this machine; no commit is lost"]
+    if obstacle:
+        lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
+        lines.append(findings.last_commit(relation.contact(project.records)))
+    lines += [*answer.get("warnings", ()), f"stop the application on {own.peer}, and start it here"]
+    way = Way.FENCING if accept_loss else Way.PLANNED
+    return Plan(way, own.peer, tuple(lines), f"Stop the writes on {own.peer}, and take them here?", term=own.term)
+
+
+def require_still_silent(cluster: Cluster) -> None:
+    """After the operator's word that the other machine is off: it may have returned while the question was open.
+
+    Raises:
+        Refused: it answers.
+    """
+    if not (present := plan(cluster, accept_loss=True)).needs_word:
+        raise Refused(f"{present.peer} answers again; nothing was promoted", hint="for a new plan: haop promote")
+
+
+def ask(project: Project, request: Mapping[str, Any], seconds: float) -> Any:
+    own = relation.read(project.records)
+    try:
+        return channel.ask(project.records, _peer(project), request, seconds)
+    except Refused as error:
+        raise Refused(f"{own and own.peer} cannot hand over: {error.message}", hint=error.hint) from error
+
+
+def _peer(project: Project) -> Endpoint | None:
+    """The folder's address, if the other machine answers there: in a hand-over `haop up` cannot apply a new one."""
+    link = link_of(project.spec)
+    applied_peer = link.peer if link else None
+    if wishes.differs(project):
+        with suppress(ConnectionFailed, Refused):
+            wanted = link_of(wishes.read(project).project.spec)
+            if wanted and wanted.peer and wanted.peer != applied_peer:
+                channel.ask(project.records, wanted.peer, {"ask": "hello"})
+                return wanted.peer
+    return applied_peer
+
+
+def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Refused | None:
+    """Why a planned hand-over cannot begin."""
+    anyway = f"to go on without the commits that only {own.peer} has: {ACCEPT_LOSS}"
+    if not answer["primary"]:
+        refusal = Refused(f"{own.peer} has no primary", hint=Hint(f"repair it there: haop up; {anyway}", "up"))
+        return None if answer["has_yielded"] else refusal
+    node = cluster.engine.observe().nodes[0]
+    server = node.server if isinstance(node, Reachable) else None
+    if server and server.receiver == "streaming" and server.system_identifier == answer["system"]:
+        return None
+    return Refused(f"{node.name} does not stream from {own.peer}", hint=f"see why: haop status; {anyway}")
+
+
+def _plan_alone(project: Project, own: Relation, why: str, *, accept_loss: bool) -> Plan:
+    contact = relation.contact(project.records)
+    facts = [f"{own.peer} does not answer ({why})", findings.last_commit(contact)]
+    facts += [f"the last contact was at {findings.moment(contact.seen_at)}"] if contact and contact.theirs else []
+    if not accept_loss:
+        hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
+        raise Refused("; ".join(facts), hint=hint)
+    return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term)
+
+
+def _word(own: Relation) -> str:
+    return (
+        f"If {own.peer} is running, or starts again and cannot reach this machine, both take writes, and those on "
+        f"{own.peer} will be lost. Is {own.peer} off?"
+    )
+
+
+def _plan_take_back(project: Project, own: Relation, *, accept_loss: bool) -> Plan:
+    try:
+        has_conceded = ask(project, {"ask": "concede", "term": 0}, CHECK_SECONDS)["stage"] == Stage.FOLLOWER
+    except ConnectionFailed as error:
+        if accept_loss:
+            lines = (f"{own.peer} does not answer ({error.message})", "what was written there will be missing here")
+            return Plan(Way.TAKE_BACK, own.peer, lines, _word(own), needs_word=True)
+        hint = f"if it is lost, make sure that it is off; to go on without what was written there: {ACCEPT_LOSS}"
+        raise Refused(f"{own.peer} does not answer ({error.message}), and may take writes", hint=hint) from error
+    if not has_conceded:
+        raise Refused(f"{own.peer} takes the writes", hint="first get its commits: haop follow; then: haop promote")
+    return Plan(Way.TAKE_BACK, own.peer, (f"{own.peer} was not promoted",), "Take the writes here again?")
