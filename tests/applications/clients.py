@@ -4,7 +4,9 @@ A call that the application does not acknowledge raises one of `FAILURES`.
 """
 
 import json
+import time
 from base64 import b64encode
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from urllib.parse import quote, urlencode
 
@@ -37,6 +39,9 @@ class Client:
         return True
 
     def request(self, method, path, body=None):
+        return json.loads(self.fetch(method, path, body))
+
+    def fetch(self, method, path, body=None):
         connection = HTTPConnection(self.host, self.port, timeout=60)
         try:
             connection.request(method, path, body, self.headers)
@@ -46,7 +51,7 @@ class Client:
             connection.close()
         if response.status >= 300:
             raise NotAcknowledged(f"{response.status} {text[:120]}")
-        return json.loads(text)
+        return text
 
 
 class Miniflux(Client):
@@ -62,6 +67,45 @@ class Miniflux(Client):
 
     def read(self):
         return {category["title"] for category in self.request("GET", "/v1/categories")}
+
+
+class Gitea(Client):
+    """A write is an upload to a release: a row with the text as its name, and a file with lines of that text."""
+
+    name, container_port, front_page = "gitea", 3000, "/api/healthz"
+    _RELEASES = "/api/v1/repos/owner/shop/releases"
+
+    def __init__(self, uploads):
+        """`uploads` gets the time at which each text was acknowledged."""
+        super().__init__()
+        self._uploads = uploads
+
+    def log_in(self):
+        basic = b64encode(f"owner:{PASSWORD}".encode()).decode()
+        self.headers = {"Authorization": f"Basic {basic}", "Content-Type": "application/json"}
+        self.request("POST", "/api/v1/user/repos", json.dumps({"name": "shop", "auto_init": True}))
+        self.request("POST", self._RELEASES, json.dumps({"tag_name": "v1"}))
+        token = self.request("POST", "/api/v1/users/owner/tokens", json.dumps({"name": "test", "scopes": ["all"]}))
+        self.headers = {"Authorization": f"token {token['sha1']}", "Content-Type": "application/octet-stream"}
+
+    def write(self, text):
+        self.request("POST", f"{self._RELEASES}/1/assets?name={quote(text)}", self._content(text))
+        self._uploads[text] = time.time()
+
+    def listed(self):
+        return {upload["name"] for upload in self.request("GET", f"{self._RELEASES}/1/assets")}
+
+    def read(self):
+        """The uploads that open with their content."""
+        texts = set()
+        for upload in self.request("GET", f"{self._RELEASES}/1/assets"):
+            with suppress(NotAcknowledged):
+                if self.fetch("GET", f"/attachments/{upload['uuid']}") == self._content(upload["name"]):
+                    texts.add(upload["name"])
+        return texts
+
+    def _content(self, text):
+        return f"{text}\n" * 200
 
 
 class MediaWiki(Client):

@@ -22,7 +22,7 @@ class Writes:
 
 
 @contextmanager
-def writing(client, occasion, acknowledged):
+def writing(client, occasion, acknowledged, pause=0.05):
     """Write during the block; require acknowledged writes before and after it.
 
     Acknowledged texts are added to `acknowledged`. No request may time out.
@@ -30,7 +30,8 @@ def writing(client, occasion, acknowledged):
     writers, stop = [Writes() for _ in range(WRITERS)], threading.Event()
     with ThreadPoolExecutor(WRITERS) as pool:
         jobs = [
-            pool.submit(_write, client, f"During the {occasion} {n}", writes, stop) for n, writes in enumerate(writers)
+            pool.submit(_write, client, f"During the {occasion} {n}", writes, stop, pause)
+            for n, writes in enumerate(writers)
         ]
         try:
             _await_more(writers, f"writes before the {occasion}")
@@ -47,7 +48,7 @@ def writing(client, occasion, acknowledged):
     acknowledged.update(text for writes in writers for text in writes.acknowledged)
 
 
-def _write(client, prefix, writes, stop):
+def _write(client, prefix, writes, stop, pause):
     for number in itertools.count():
         text = f"{prefix} {number}"
         try:
@@ -56,7 +57,7 @@ def _write(client, prefix, writes, stop):
             writes.failures.append(failure)
         else:
             writes.acknowledged.append(text)
-        if stop.wait(0.05):
+        if stop.wait(pause):
             return
 
 

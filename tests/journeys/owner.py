@@ -14,12 +14,19 @@ DOCKERD = ("dockerd", "--storage-driver", "overlay2")  # with bridges, unlike th
 
 
 class Shell:
+    python = sys.executable
+
     def __init__(self, host, folder):
         self.host, self.folder = host, folder
 
+    @property
+    def login(self):
+        """The prefix of each command."""
+        return self.host.inside if self.host else ()
+
     def attempt(self, *argv, answer=None, **variables):
         """With an `answer`, its input is a terminal at which that was typed."""
-        command = (*(self.host.inside if self.host else ()), "env", f"--chdir={self.folder}", *argv)
+        command = (*self.login, "env", f"--chdir={self.folder}", *argv)
         environment = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST" or not self.host}
         # The hosts share /tmp, where haop would keep its connections to them.
         environment |= ({"XDG_RUNTIME_DIR": "/run"} if self.host else {}) | variables
@@ -40,13 +47,13 @@ class Shell:
         return done
 
     def try_haop(self, *words, answer=None):
-        begun, done = time.monotonic(), self.attempt(sys.executable, "-m", "haop", *words, answer=answer)
+        begun, done = time.monotonic(), self.attempt(self.python, "-m", "haop", *words, answer=answer)
         prompt = f"{self.host.name if self.host else self.folder.name}$ haop {' '.join(words)}"
         print(f"{prompt}: {done.returncode}, {time.monotonic() - begun:.1f} s\n{done.stderr}{done.stdout}", flush=True)
         return done
 
     def status(self):
-        return json.loads(self.attempt(sys.executable, "-m", "haop", "status", "--json").stdout)
+        return json.loads(self.attempt(self.python, "-m", "haop", "status", "--json").stdout)
 
     def await_finding(self, code, seconds=90):
         """The finding with that code; with None, the status once it has no warning and no error."""
