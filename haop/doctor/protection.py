@@ -17,7 +17,7 @@ Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
 _GUARD = ("guard-absent", "guard-stalled", "guard-no-runtime", "guard-paused")
 _FOLLOWER = (
     "superseded", "source-silent", "source-no-primary", "follower-silent", "follower-broken", "follower-lagging",
-    NOT_EXAMINED,
+    "files-old", NOT_EXAMINED,
 )  # fmt: skip
 _KILLS = ("kill", "crash", "guard-killed", "host-down")
 

@@ -14,7 +14,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Endpoint, Service
 from haop.model.settings import FOLLOWER
-from haop.project import CONFIG, ENV, relation
+from haop.project import CONFIG, ENV, copied_files, relation
 from haop.system import package
 
 TABLE = "follow"
@@ -63,6 +63,8 @@ class Link(Sidecar):
         user, password = admin_of(context.secrets)
         files = {name: context.text_of(name) for name in (CONFIG, ENV)}
         settings = {"nodes": context.nodes, "user": user, "password": password, "files": files}
+        if self.files:
+            settings["copy_container"] = copied_files.container_name(context.cluster)
         return Service(
             name=self.name,
             **image(),

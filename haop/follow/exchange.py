@@ -18,7 +18,8 @@ from haop.model import settings as session
 from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.postgres.connection import Login
-from haop.project import relation
+from haop.project import copied_files, relation
+from haop.project.copied_files import CopiedFiles, FilesReport
 from haop.project.record_file import converted
 from haop.project.relation import BOOT_SECONDS, Contact, Relation, Report, Stage
 
@@ -36,6 +37,7 @@ class Exchange:
         before, own = relation.contact(records), Report(stage=first.stage, term=first.term)
         self._known = before or Contact(at=0, peer=first.peer, own=own, seen_at=time.time())
         self._node: Node | None = None
+        self._copied = self._known.own.files.state if self._known.own.files else None
 
     @property
     def role(self) -> str:
@@ -94,6 +96,8 @@ class Exchange:
         """Write what commands and the guard read."""
         with suppress(OSError), self._lock:  # a full disk must not end the stream
             now = replace(self._known, at=time.time(), own=self._report(), is_decided=self.role != "undecided")
+            if now.theirs and "copy_container" not in self._settings():
+                now = replace(now, theirs=replace(now.theirs, files=None))
             relation.write_contact(self._records, replace(now, peer=self.own().peer))
 
     def _settings(self) -> dict[str, Any]:
@@ -112,7 +116,20 @@ class Exchange:
             known_configuration=stored.digest(stored.read(self._records, relation.THEIRS)),
             divergence=own.divergence,
             proved_at=own.proved_at,
+            files=self._files_report(own),
         )
+
+    def _files_report(self, own: Relation) -> FilesReport | None:
+        """A copy that never starts writes no state. It counts as begun when this link has first missed it."""
+        container = self._settings().get("copy_container")
+        if not container or own.stage is not Stage.FOLLOWER:
+            self._copied = None
+            return None
+        state = copied_files.of_term(self._records, own.term) or self._copied
+        if not state or state.term != own.term:
+            state = CopiedFiles(term=own.term, since=time.time())
+        self._copied = state
+        return FilesReport(state=state, container=container, at=time.time())
 
     def _message(self) -> dict[str, Any]:
         report, theirs = self._report(), self._known.theirs

@@ -6,6 +6,7 @@ The findings name no node, so that they block no switchover.
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
+from haop.follow.application import findings as of_files
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
 from haop.model.hint import Hint, only_up
@@ -14,6 +15,7 @@ from haop.model.server import version
 from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
 from haop.postgres.observe import forks
+from haop.project.copied_files import CopiedFiles
 from haop.project.relation import SILENT_SECONDS, Contact, Position, Relation, Report, Stage
 
 ACCEPT_LOSS = "haop promote --accept-loss"
@@ -37,6 +39,10 @@ def findings(own: Relation, contact: Contact | None, now: float, first_node: str
     elif contact.theirs:
         source, follower = (contact.theirs, contact.own) if follows else (contact.own, contact.theirs)
         yield from _of_both(own, contact, source, follower, first_node)
+        if files := contact.files(now):
+            if of_files.is_old(files.state, files.at):
+                yield of_files.too_old(own, files)
+            yield from of_files.notes(own, files)
 
 
 def outdated(own: Relation, changes: Sequence[str]) -> Finding:
@@ -71,6 +77,13 @@ def last_commit(contact: Contact | None) -> str:
     return "it has replayed no commit since it was cloned"
 
 
+def last_files(state: CopiedFiles | None) -> str:
+    """By the source's clock, like the last commit."""
+    if state and state.copied_at is not None:
+        return f"the application's files here are of {moment(state.source_time)}"
+    return "there is no complete copy of the application's files here"
+
+
 def moment(at: float) -> str:
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
@@ -81,10 +94,11 @@ def _silence(own: Relation, contact: Contact) -> str:
 
 
 def _silent_source(own: Relation, contact: Contact) -> Finding:
+    files = f"; {last_files(contact.own.files.state)}" if contact.own.files else ""
     return Finding(
         code="source-silent",
         severity=Severity.ERROR,
-        message=f"{_silence(own, contact)}; {last_commit(contact)}",
+        message=f"{_silence(own, contact)}; {last_commit(contact)}{files}",
         hint=f"if your application still works, check the network; if {own.peer} is lost, make sure that it is off; "
         f"then on the follower, in its folder: {ACCEPT_LOSS}",
     )

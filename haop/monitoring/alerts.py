@@ -120,6 +120,7 @@ ALERTS = (
     SOURCE_LOST,
     Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over"),
     Alert("HaopFollowerBehind", "warning", 2 * _MINUTE, "The second machine does not have the latest commits"),
+    Alert("HaopFollowerFilesOld", "warning", 2 * _MINUTE, "The second machine does not have the latest files"),
     NOT_STREAMING,
     Alert("HaopReplicationLag", "warning", 2 * _MINUTE, "{{ $labels.node }} lags behind"),
     Alert("HaopSyncDegraded", "critical", 30, "No standby confirms the commits", follows_primary=True),

@@ -1,5 +1,6 @@
 """The Prometheus metrics, and a Grafana dashboard of them."""
 
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -206,6 +207,12 @@ METRICS = (
         "Age of the oldest WAL that the follower has not replayed.",
         (),
         _one(lambda snapshot: snapshot.contact.lag_seconds if snapshot.contact else None),
+    ),
+    Metric(
+        "haop_follower_files_age_seconds",
+        "Age of the follower's last complete copy of the application's files.",
+        (),
+        _one(lambda snapshot: snapshot.contact.files_age_seconds(time.time()) if snapshot.contact else None),
     ),
     Metric(
         "haop_other_machine_seen_timestamp_seconds",

@@ -40,6 +40,20 @@ class CopiedFiles:
     set_aside: tuple[str, ...] = ()  # folders of the copy's container with versions that only the follower had
     work: str = ""  # what the present round is doing
     answered: str = ""  # the last request for a round that has ended
+    advanced_at: float = 0  # when a round has last listed or received something
+
+    def age_seconds(self, now: float) -> float | None:
+        """None if no round was complete."""
+        return None if self.copied_at is None else max(0.0, now - self.copied_at)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FilesReport:
+    """What the follower's link says of the copy."""
+
+    state: CopiedFiles
+    container: str
+    at: float  # by the follower's clock, like the times of the state
 
 
 def container_name(cluster: str) -> str:
@@ -52,6 +66,12 @@ def read(records: Path) -> CopiedFiles | None:
     with suppress(Damaged, OSError):
         return RecordFile(records / FOLDER / STATE, CopiedFiles).read()
     return None
+
+
+def of_term(records: Path, term: int) -> CopiedFiles | None:
+    """None also if the state is of another term."""
+    state = read(records)
+    return state if state and state.term == term else None
 
 
 def write(records: Path, state: CopiedFiles) -> None:

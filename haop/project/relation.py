@@ -10,10 +10,11 @@ import os
 import shutil
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 
+from haop.project.copied_files import FilesReport
 from haop.project.record_file import Damaged, RecordFile
 from haop.system import mirror, state_file
 from haop.system.files import sync_folder
@@ -114,6 +115,7 @@ class Report:
     known_configuration: str = ""  # that of the other machine's, as it has received them
     divergence: Divergence | None = None
     proved_at: float | None = None
+    files: FilesReport | None = None  # of a follower that copies the application's files
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,6 +137,20 @@ class Contact:
     @property
     def is_silent(self) -> bool:
         return self.at - self.seen_at > SILENT_SECONDS
+
+    def files(self, now: float) -> FilesReport | None:
+        """The follower's last report, with the time that its clock shows when this machine's shows `now`."""
+        if self.own.files:
+            return replace(self.own.files, at=now)
+        theirs = self.theirs and self.theirs.files
+        if theirs and self.own.stage is Stage.SOURCE and theirs.state.term == self.own.term:
+            return replace(theirs, at=theirs.at + now - self.seen_at)
+        return None
+
+    def files_age_seconds(self, now: float) -> float | None:
+        """None without a complete copy."""
+        report = self.files(now)
+        return report.state.age_seconds(report.at) if report else None
 
 
 def read(records: Path) -> Relation | None:

@@ -31,7 +31,12 @@ from tests.pooler.support import pooler_table
 from tests.support import Quiet
 
 # The fields of a drill report that become metrics. A real drill's values would vary on a busy machine.
-OF_A_FOLLOWER = ("haop_follower_lag_bytes", "haop_follower_lag_seconds", "haop_other_machine_seen_timestamp_seconds")
+OF_A_FOLLOWER = (
+    "haop_follower_lag_bytes",
+    "haop_follower_lag_seconds",
+    "haop_follower_files_age_seconds",
+    "haop_other_machine_seen_timestamp_seconds",
+)
 REPORT = {"verdict": "passed", "write_recovery_seconds": 0.25, "lost_writes": 0}
 
 

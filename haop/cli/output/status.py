@@ -20,6 +20,7 @@ from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
 from haop.operations.status import Assessment
+from haop.project.copied_files import FilesReport
 from haop.project.relation import Contact, Stage
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}
@@ -90,21 +91,42 @@ def _other_machine(contact: Contact | None) -> Iterator[Text]:
         lag = f"{size(contact.lag_bytes)} and {seconds(contact.lag_seconds)} behind" if is_known else "lag unknown"
         if (silence := time.time() - contact.seen_at) > _CONTACT_SECONDS:
             lag = f"no contact for {elapsed_seconds(silence)}"
+        if files := contact.files(time.time()):
+            age = files.state.age_seconds(files.at)
+            lag += "; no complete copy of the files yet" if age is None else f"; files {elapsed_seconds(age)} old"
         yield Text.assemble((f"{verbs[contact.own.stage]} {one_line(contact.peer)}: ", "bold"), lag)
 
 
 def _contact_document(contact: Contact) -> dict[str, Any]:
-    def moment(at: float | None) -> str | None:
-        return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds") if at else None
-
+    files = contact.files(time.time())
     return {
         "role": str(contact.own.stage),
         "other_machine": contact.peer,
         "lag_bytes": contact.lag_bytes,
         "lag_seconds": contact.lag_seconds,
-        "last_contact": moment(contact.seen_at) if contact.theirs else None,
-        "last_commit": moment(contact.last_commit),
+        "last_contact": _moment(contact.seen_at) if contact.theirs else None,
+        "last_commit": _moment(contact.last_commit),
+        "files": _files_document(files) if files else None,
     }
+
+
+def _files_document(report: FilesReport) -> dict[str, Any]:
+    state = report.state
+    return {
+        "age_seconds": state.age_seconds(report.at),
+        "copied_at": _moment(state.source_time) if state.copied_at else None,
+        "count": state.files,
+        "bytes": state.bytes,
+        "obstacle": state.obstacle,
+        "edited": [*state.edited],
+        "edited_count": state.edited_count,
+        "emptied": [*state.emptied],
+        "set_aside": [*state.set_aside],
+    }
+
+
+def _moment(at: float | None) -> str | None:
+    return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds") if at else None
 
 
 def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
