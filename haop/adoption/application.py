@@ -52,14 +52,19 @@ def build(project: ComposeProject, name: str) -> None:
     _compose(project, "build", name)
 
 
-def create(project: ComposeProject, name: str) -> None:
-    """Replace the container of a service, if its configuration has changed; do not start it."""
-    _compose(project, "up", "--no-start", "--no-deps", name)
+def service_names(project: ComposeProject) -> list[str]:
+    """Those of all profiles."""
+    return sorted(_compose(project, "--profile", "*", "config", "--services").split())
 
 
-def start(project: ComposeProject, name: str) -> None:
-    """Start one service; Compose recreates its container if the configuration has changed."""
-    _compose(project, "up", "--detach", "--no-deps", name)
+def create(project: ComposeProject, *names: str) -> None:
+    """Replace the containers of these services, if their configuration has changed; do not start them."""
+    _compose(project, "up", "--no-start", "--no-deps", *names)
+
+
+def start(project: ComposeProject, *names: str) -> None:
+    """Start only these services, in their order; Compose recreates a container if its configuration has changed."""
+    _compose(project, "up", "--detach", "--no-deps", *names)
 
 
 def run_beside(override: Override, container: str, private: Path, variables: Mapping[str, str] | None = None) -> None:

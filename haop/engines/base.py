@@ -478,3 +478,6 @@ class Following(Replaceable, Protocol):
 
     def promote_follower(self, *, is_lossless: bool) -> None:
         """Make that node the primary, unless it is. `is_lossless`: it has the other cluster's last record."""
+
+    def reinstate_primary(self, former: str) -> None:
+        """Start the last primary again, after `former` was fenced for a hand-over."""

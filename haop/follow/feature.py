@@ -18,7 +18,7 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.settings import FOLLOWER
 from haop.model.status import ClusterStatus
-from haop.project import CONFIG, relation
+from haop.project import CONFIG, locks, relation
 from haop.project.relation import Stage
 from haop.project.replacement import Replacement, Task
 from haop.system.progress import Progress
@@ -59,6 +59,11 @@ class FollowFeature(Feature):
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:
+        command = locks.COMMAND.command(cluster.project)
+        if task is Task.DECLARATIONS and replaced.by == "promote" and command != "promote":
+            from haop.follow import serving
+
+            serving.complete(cluster, progress)
         if task is Task.ARCHIVE and replaced.by == "promote" and "offsite" in cluster.project.spec.sidecars:
             from haop.backup import ending
 

@@ -4,34 +4,39 @@ If the source answers, it stops first, and its last record must arrive. Else the
 and it is fenced when it is heard of again. Nothing takes writes before the higher term is recorded.
 """
 
-from collections.abc import Mapping
 from contextlib import nullcontext, suppress
-from dataclasses import replace
-from typing import Any
+from dataclasses import dataclass, replace
 
-from haop.adoption import service
 from haop.cluster import Cluster
-from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.errors import HaopError, Refused
 from haop.follow import configuration, findings, follower
-from haop.follow.findings import ACCEPT_LOSS
+from haop.follow.hand_over import HandOver
 from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask
+from haop.follow.serving import Serving
 from haop.model.config.sidecar import LINK
-from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.operations import outage, status, up
 from haop.operations.apply import apply
 from haop.project import Project, config_file, intent, losses, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Contact, Relation, Stage
+from haop.system.dialogue import Operator
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 
 COMMAND = "promote"
-_STOP_SECONDS = 3600.0
 
 
-def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
-    """Promote, and then start the whole cluster. Safe to repeat.
+@dataclass(frozen=True, slots=True)
+class Promoted:
+    cluster: Cluster
+    assessment: status.Assessment
+    command: str | None = None  # starts the application, if that is left to the operator
+    failure: HaopError | None = None  # of the application
+
+
+def run(cluster: Cluster, chosen: Plan, progress: Operator) -> Promoted:
+    """Promote, serve the clients, and then start the whole cluster. Safe to repeat.
 
     Raises:
         HaopError: a step failed; its hint leads on.
@@ -44,9 +49,9 @@ def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, st
 class _Outage(outage.Outage):
     """From here the hand-over can only be completed: the source takes the writes back by a command of its own."""
 
-    def __init__(self, cluster: Cluster, chosen: Plan, progress: Progress) -> None:
-        super().__init__(cluster, progress)
-        self._chosen = chosen
+    def __init__(self, cluster: Cluster, chosen: Plan, operator: Operator) -> None:
+        super().__init__(cluster, operator)
+        self._chosen, self._operator = chosen, operator
 
     def cause(self) -> str | None:
         if not self._follows():
@@ -55,7 +60,9 @@ class _Outage(outage.Outage):
         return f"{self._chosen.peer} has stopped" if answer.get("has_yielded") else None
 
     def start(self) -> None:
-        _run(self.cluster, self._chosen if self._follows() else replace(self._chosen, way=Way.RESUME), self.progress)
+        chosen = self._chosen if self._follows() else replace(self._chosen, way=Way.RESUME)
+        if failure := _run(self.cluster, chosen, self._operator).failure:
+            raise failure
 
     def result(self) -> str:
         return f"{super().result()}, on {self._chosen.peer if self._follows() else 'this machine'}"
@@ -68,8 +75,10 @@ class _Outage(outage.Outage):
         return relation.stage_of(self.project.records) is Stage.FOLLOWER
 
 
-def _run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
+def _run(cluster: Cluster, chosen: Plan, progress: Operator) -> Promoted:
     project, newer = cluster.project, cluster
+    serving = Serving(project, chosen, progress)
+    serving.record_consent()
     is_source = relation.stage_of(project.records) is Stage.SOURCE
     if chosen.way is not Way.TAKE_BACK and (not is_source or _was_follower(project)):
         newer = _with_last_changes(cluster, progress)
@@ -79,7 +88,8 @@ def _run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, s
                 _take_back(cluster, chosen)
             else:
                 # The node has the passwords that it has replayed, which may be either.
-                _promote(cluster if newer is cluster or cluster.engine.observe().standbys else newer, chosen, progress)
+                reachable = cluster if newer is cluster or cluster.engine.observe().standbys else newer
+                _promote(reachable, chosen, serving, progress)
                 _become_source(Cluster.of(project.whole))
             own = relation.read(project.records)
             outcome.detail = f"took the writes from {chosen.peer}"
@@ -87,12 +97,26 @@ def _run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, s
     cluster = newer.in_its_role()
     config_file.save_edits(cluster.project)  # `haop up` may have to complete it
     is_unfinished = (replaced := replacement.read(project)) is not None and replaced.is_interrupted
-    assessment = up.up(cluster, progress, lambda _plan: is_unfinished)
+    _reinstate_primary(cluster, progress)
+    is_served = serving.serve(cluster)
+    assessment = up.up(cluster, progress, lambda _plan: is_unfinished and not is_served)
+    serving.serve(cluster)
+    serving.verify()
     if chosen.way is Way.PLANNED:
         with progress.step(f"wait for {chosen.peer} to follow"):
             follower.await_contact(cluster.project, _is_followed, 60)
-        assessment = replace(status.observe(cluster), refused_writes=assessment.refused_writes)
-    return cluster, assessment
+        restarts = (each for each in assessment.findings if each.code == "restart-needed")  # only `up` finds it
+        found = status.observe(cluster)
+        assessment = replace(found, findings=(*found.findings, *restarts), refused_writes=assessment.refused_writes)
+    return Promoted(cluster, assessment, serving.command, serving.failure)
+
+
+def _reinstate_primary(cluster: Cluster, progress: Progress) -> None:
+    """After the writes were taken back."""
+    begun = intent.read(cluster.project)
+    if begun and begun.action == COMMAND and cluster.runtime.state(LINK).state is State.RUNNING:
+        with suppress(HaopError), progress.step("start the last primary"):  # `up` tries it again, and reports why
+            follower.engine_of(cluster).reinstate_primary(begun.node)
 
 
 def _take_back(cluster: Cluster, chosen: Plan) -> None:
@@ -138,14 +162,12 @@ def _with_last_changes(cluster: Cluster, progress: Progress) -> Cluster:
     return cluster
 
 
-def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
+def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operator) -> None:
     project, engine = cluster.project, follower.engine_of(cluster)
     # Only a follower's contact has the time of its last commit, and a source that answers may still send later ones.
     contact = relation.contact(project.records) if chosen.way is Way.ALONE else None
     if chosen.way in {Way.PLANNED, Way.FENCING}:
-        with suppress(HaopError):  # it is tried again below; before, so that it adds nothing to the outage
-            service.start(cluster, progress)
-        is_lossless = _stop_source(cluster, chosen, progress)
+        is_lossless = HandOver(cluster, chosen, progress).run(serving.prepare)
         _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=is_lossless)
     elif chosen.way is Way.ALONE:
         _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=False)
@@ -155,53 +177,12 @@ def _promote(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
         if cluster.runtime.state(LINK).state is not State.RUNNING:  # the node asks it for its role
             cluster.runtime.start(cluster.sidecar(LINK))
         engine.promote_follower(is_lossless=own.is_lossless)
-    with tolerated("the adopted service was not started"):
-        service.start(cluster, progress)
     if own.awaits_divergence and (primary := cluster.engine.observe().primary):
         fork = primary.server.forks[-1] if primary.server.forks else None
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
         since = f", and has the commits up to {findings.moment(at)}" if (at := contact and contact.last_commit) else ""
         why = relation.PROMOTED_ALONE + since
         losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
-
-
-def _stop_source(cluster: Cluster, chosen: Plan, progress: Progress) -> bool:
-    """Returns whether the node has the source's last record."""
-    project, engine, is_planned = cluster.project, follower.engine_of(cluster), chosen.way is Way.PLANNED
-    with progress.step(f"checkpoint on {chosen.peer}; catch up"):
-        try:
-            answer = ask(project, {"ask": "prepare", "must_follow": is_planned}, _STOP_SECONDS)
-            if answer["primary"] and cluster.engine.observe().streams(project.spec.nodes[0].name, from_elsewhere=True):
-                engine.await_final_record(Lsn.parse(answer["lsn"]))
-                cluster.engine.await_replay(Lsn.parse(answer["lsn"]))
-        except ConnectionFailed as error:
-            raise HaopError(f"{chosen.peer} has stopped answering: {error}", hint="repeat the command") from error
-    ways_out = f"take the writes back on {chosen.peer}: haop promote; or go on here: {ACCEPT_LOSS}"
-    with progress.step(f"stop and fence {chosen.peer}"):
-        try:
-            ended = ask(project, {"ask": "yield", "must_follow": is_planned}, _STOP_SECONDS)
-        except ConnectionFailed as error:
-            raise HaopError(f"{chosen.peer} has stopped answering: {error}", hint="repeat the command") from error
-        if _has_last_record(cluster, ended, wait=is_planned or bool(answer["primary"])):
-            return True
-        if is_planned:
-            raise HaopError(f"{chosen.peer} has stopped, but its last commits may not have arrived", hint=ways_out)
-    return False
-
-
-def _has_last_record(cluster: Cluster, ended: Mapping[str, Any], *, wait: bool) -> bool:
-    """A position proves nothing on another timeline."""
-    standbys = cluster.engine.observe().standbys
-    if not (ended["last"] and standbys):
-        return False
-    server, last = standbys[0].server, Lsn.parse(ended["last"])
-    if (server.system_identifier, server.timeline) != (ended["system"], ended["timeline"]):
-        return False
-    with suppress(HaopError):  # the caller reports that commits may be missing
-        if wait or server.wal_end > last:
-            follower.engine_of(cluster).await_final_record(last)
-            return True
-    return False
 
 
 def _become_source(whole: Cluster) -> None:

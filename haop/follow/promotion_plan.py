@@ -1,14 +1,16 @@
 """What `haop promote` will do, which depends on the other machine's answer. `promotion.py` does it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any
 
+from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, Refused
 from haop.follow import channel, findings
+from haop.follow.application import places, starting, stopping
 from haop.follow.config import link_of
 from haop.follow.findings import ACCEPT_LOSS
 from haop.model.hint import Hint, only_up
@@ -39,6 +41,14 @@ class Plan:
     question: str = ""
     needs_word: bool = False  # the other machine does not answer, so only the operator can know that it is off
     term: int = 0  # as it was when the plan was made
+    services: tuple[str, ...] | None = None  # of the application, that ran; None: unknown, as with a source of 0.3.0
+    starts_application: bool = False
+    next_term: int = 0  # in which it starts
+
+    @property
+    def stops_application(self) -> bool:
+        """Whether a source that answers is asked to."""
+        return self.starts_application and self.services is not None
 
 
 def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
@@ -79,9 +89,61 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     if obstacle:
         lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
         lines.append(findings.last_commit(relation.contact(project.records)))
-    lines += [*answer.get("warnings", ()), f"stop the application on {own.peer}, and start it here"]
+    lines += answer.get("warnings", ())
     way = Way.FENCING if accept_loss else Way.PLANNED
-    return Plan(way, own.peer, tuple(lines), f"Stop the writes on {own.peer}, and take them here?", term=own.term)
+    services = tuple(answer["services"]) if "services" in answer else None
+    question = f"Stop the writes on {own.peer}, and take them here?"
+    return Plan(way, own.peer, tuple(lines), question, term=own.term, services=services)
+
+
+def with_application(project: Project, chosen: Plan, *, start: bool | None, is_asked: bool) -> Plan:
+    """Add what happens to the application. Its start is no question of its own: a script may answer only one.
+
+    Args:
+        project: this machine's.
+        chosen: the plan for the database.
+        start: what a flag says.
+        is_asked: a person will answer the plan's question.
+
+    Raises:
+        Refused: the flag asks for an application that haop does not know.
+    """
+    own = relation.read(project.records)
+    assert own
+    is_agreed, services, term = is_asked, chosen.services, own.term + 1
+    if not lines_of(project):
+        if start:
+            raise Refused("only an adopted application can be started", hint="omit --start-application")
+        is_agreed = False
+    elif chosen.way is Way.TAKE_BACK:
+        services, term = tuple(stopping.stopped_services(project)), own.term + 2
+        is_agreed = is_asked or bool(services)  # haop has stopped them
+    elif chosen.way is Way.RESUME:
+        is_agreed, term = False, own.term
+        if (earlier := starting.consent(project).read()) and earlier.term == term:
+            is_agreed, services = True, earlier.services
+    chosen = replace(
+        chosen, services=services, next_term=term, starts_application=is_agreed if start is None else start
+    )
+    return replace(chosen, lines=(*chosen.lines, *_application_lines(project, chosen)))
+
+
+def _application_lines(project: Project, chosen: Plan) -> Iterator[str]:
+    is_hand_over = chosen.way in {Way.PLANNED, Way.FENCING}
+    if not chosen.starts_application:
+        if is_hand_over:
+            offer = "; or let haop do that: --start-application" if lines_of(project) else ""
+            yield f"stop the application on {chosen.peer}, and start it here{offer}"
+        return
+    if is_hand_over and not chosen.stops_application:
+        yield f"the haop on {chosen.peer} cannot stop the application: stop it there yourself"
+    elif is_hand_over and chosen.services:
+        yield f"haop stops the application on {chosen.peer}: {', '.join(chosen.services)}"
+    if is_hand_over and not places.copied(project):
+        yield "the application's files are not copied"
+    yield "haop starts the application here; to do that yourself: --no-start-application"
+    if project.whole.spec.sync_strict:
+        yield "with sync_strict it starts only when this machine has a standby"
 
 
 def require_still_silent(cluster: Cluster) -> None:

@@ -13,6 +13,8 @@ from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
 from haop.follow import channel, configuration, divergence
+from haop.follow.application import stopping
+from haop.follow.application.lease import Lease
 from haop.follow.follower import stop_resting
 from haop.follow.link import GUARD_SOCKET
 from haop.model.hint import Hint
@@ -36,7 +38,7 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set; set it if the cluster has another role than that with which the guard started."""
     project, settled, kept = cluster.project, None, None
     (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
-    with closing(socket.socket(socket.AF_UNIX)) as listener:
+    with closing(socket.socket(socket.AF_UNIX)) as listener, closing(Lease(project)) as lease:
         listener.bind(str(path))
         listener.listen()
         listener.settimeout(_PAUSE_SECONDS)
@@ -49,11 +51,12 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
             if own.stage is Stage.FOLLOWER:
                 with suppress(OSError):
                     configuration.note_agreement(project)
+            lease.tend(own.stage)
             if own.stage.has_one_node != project.spec.follows:
                 _LOG.info("the cluster has another role: the guard restarts")
                 until.set()
             with suppress(TimeoutError):
-                _serve(cluster, listener.accept()[0])
+                _serve(cluster, lease, listener.accept()[0])
     until.wait()
 
 
@@ -123,30 +126,51 @@ def _follow(cluster: Cluster) -> None:
         record(cluster.project, "guard follow", f"started {name} as a standby of the other machine", node=name)
 
 
-def _serve(cluster: Cluster, connection: socket.socket) -> None:
+def _serve(cluster: Cluster, lease: Lease, connection: socket.socket) -> None:
     with connection, connection.makefile("rb") as stream, suppress(OSError, ValueError):
         connection.settimeout(_ACTION_SECONDS)
         request = json.loads(stream.readline(channel.LONGEST_LINE))
         try:
-            answer = _answer(cluster, request)
+            answer = _answer(cluster, lease, request)
         except HaopError as error:
             answer = channel.refusal(error)
         connection.sendall(channel.line(answer))
 
 
-def _answer(cluster: Cluster, request: Mapping[str, Any]) -> Mapping[str, Any]:
+def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mapping[str, Any]:
     project, own = cluster.project, relation.read(cluster.project.records)
     if request["ask"] == "keep":
         relation.keep(project.records)
         return {}
     if not own or own.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
         raise Refused("it does not take the writes", hint="see its state there: haop status")
+    if request["ask"] == "keep-application-stopped":
+        return lease.renew()
+    if request["ask"] == "release-application":
+        lease.end()
+        return {"starts": own.stage is Stage.SOURCE}
     if running := locks.command(project):
         raise Refused(f"haop {running.get('command')} is running there", hint="wait for its end")
     unfinished.require_allowed(project, "promote", changing=True)
+    if request["ask"] == "stop-application":
+        return lease.begin()
     if request["ask"] == "yield":
         with guard_hold.acting(project, _ACTION_SECONDS):
+            if request.get("needs_lease"):
+                lease.require_unbroken()
             return _yield(cluster, own, accept_loss=not request["must_follow"])
+    return {**_of_primary(cluster, own, request), **_of_application(cluster)}
+
+
+def _of_application(cluster: Cluster) -> Mapping[str, Any]:
+    project = cluster.project
+    if project.spec.application.service:
+        with tolerated("a hand-over cannot stop the application"):
+            return {"services": sorted({*stopping.running_services(project), *stopping.stopped_services(project)})}
+    return {}
+
+
+def _of_primary(cluster: Cluster, own: Relation, request: Mapping[str, Any]) -> Mapping[str, Any]:
     if not (primary := cluster.engine.observe().primary):
         return {"primary": None, "has_yielded": own.stage is Stage.YIELDED}
     lsn = (

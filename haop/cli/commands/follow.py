@@ -11,7 +11,7 @@ from haop.cli import options
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption
-from haop.cli.output import show, show_stream
+from haop.cli.output import Result, show, show_stream
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -88,6 +88,12 @@ def promote(
     accept_loss: Annotated[
         bool, typer.Option("--accept-loss", help="Go on without the commits that only the other machine has.")
     ] = False,
+    start_application: Annotated[
+        bool | None,
+        typer.Option(
+            help="Stop the adopted application there, and start it here; default: if you agree, not by --yes."
+        ),
+    ] = None,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
@@ -96,7 +102,7 @@ def promote(
 
     If that machine answers, it stops, no commit is lost, and it becomes the follower. If it does not, haop shows what
     this machine has; it then needs --accept-loss, and asks whether the other machine is off, also with --yes. If the
-    two cannot reach each other, both can take writes. Afterwards this is a whole cluster, with standby and backups.
+    two cannot reach each other, both can take writes. The application is served first; standby and backups follow.
 
     \b
     Exit codes: 0 done, 1 failed (repeat it), 2 refused, 3 done, but commits may be lost.
@@ -111,6 +117,8 @@ def promote(
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else promotion.COMMAND), Terminal(yes)
     plan = promotion_plan.plan(cluster, accept_loss=accept_loss)
+    is_asked = terminal.can_answer and not yes
+    plan = promotion_plan.with_application(cluster.project, plan, start=start_application, is_asked=is_asked)
     if dry_run:
         show(results.planned("haop.promote/1", plan.lines or ("complete the promotion",)), as_json)
         return
@@ -121,7 +129,12 @@ def promote(
         terminal.confirm(plan.question)
     if plan.needs_word:
         promotion_plan.require_still_silent(cluster)
-    show(results.promoted(*promotion.run(cluster, plan, terminal), plan), as_json)
+    done = promotion.run(cluster, plan, terminal)
+    result = results.promoted(done.cluster, done.assessment, plan, done.command)
+    if done.failure:
+        show(Result(result.text), as_json)
+        raise done.failure
+    show(result, as_json)
 
 
 def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = False) -> None:

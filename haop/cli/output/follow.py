@@ -33,13 +33,11 @@ def followed(cluster: Cluster, assessment: Assessment, *, tolerated: Sequence[st
     return usual if usual.exit_code else usual._replace(text=chain(usual.text, [advice]))
 
 
-def promoted(cluster: Cluster, assessment: Assessment, plan: Plan) -> Result:
+def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str | None = None) -> Result:
     """The new status. An open loss is no failure of this command, so it is named last, with what remains to do."""
     spec, primary = cluster.project.spec, assessment.status.primary
-    start = (
-        "this machine takes the writes; start the application in its folder, with any -f: docker compose up --detach"
-    )
-    before = [start] if spec.application.service else []
+    start = [f"start the application: {command}"] if command else []
+    before = [f"this machine takes the writes; {each}" for each in start]
     usual = started(cluster, assessment, *before, tolerated=NEW_REPOSITORY_FINDINGS)
     lost = [finding for finding in assessment.findings if finding.code == "commits-lost"]
     if not (lost and primary) or assessment.refused_writes:
@@ -48,11 +46,7 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan) -> Result:
     is_silent = any(finding.code == "follower-silent" for finding in assessment.findings)
     is_away = is_silent or plan.way not in {Way.PLANNED, Way.RESUME}
     steps = [
-        *(
-            ["start the application in its folder, with any -f: docker compose up --detach"]
-            if spec.application.service
-            else []
-        ),
+        *start,
         "point your DNS name or load balancer at this machine",
         "find out what your application must write again, then: haop acknowledge",
         *([f"on {plan.peer}, as soon as it runs: haop follow"] if is_away else []),

@@ -11,6 +11,7 @@ from haop.engines.streaming import (
     follower,
     following,
     move,
+    recovery,
     rejoin,
     restart,
     sync_standbys,
@@ -26,7 +27,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
-from haop.project import losses
+from haop.project import guard_hold, losses
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import WorkProbe
@@ -159,6 +160,10 @@ class StreamingEngine(Members):
 
     def promote_follower(self, *, is_lossless: bool) -> None:
         follower.promote(self, is_lossless=is_lossless)
+
+    def reinstate_primary(self, former: str) -> None:
+        with guard_hold.hold(self.project):
+            recovery.recover(self, former)
 
 
 class Rejoin:

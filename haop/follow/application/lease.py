@@ -1,0 +1,76 @@
+"""The source's guard keeps its application stopped only while `haop promote` on the follower keeps asking for that.
+
+So the application runs again if that command is killed, or the network fails, before the source has yielded.
+"""
+
+from collections.abc import Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+from haop.errors import HaopError, Refused
+from haop.follow.application import places, stopping
+from haop.project import Project, locks
+from haop.project.relation import Stage
+from haop.system.clock import SYSTEM_CLOCK, Clock
+from haop.system.tolerance import tolerated
+
+SECONDS = 20.0
+_RETRY_SECONDS = 10.0
+_REPEAT = "repeat the command; or stop the application yourself, then: haop promote --no-start-application"
+
+
+class Lease:
+    """Docker's work has a thread of its own: a long grace period must not delay a fence."""
+
+    def __init__(self, project: Project, clock: Clock = SYSTEM_CLOCK) -> None:
+        self._project, self._clock = project, clock
+        self._worker = ThreadPoolExecutor(1, thread_name_prefix="application")
+        self._stop: Future[None] | None = None  # None: no lease is held
+        self._tending: Future[None] | None = None
+        self._due_at = clock.monotonic()
+        self._is_retired = False
+
+    def close(self) -> None:
+        self._worker.shutdown(wait=False, cancel_futures=True)
+
+    def begin(self) -> Mapping[str, Any]:
+        self._stop = self._worker.submit(stopping.stop, self._project)
+        return self.renew()
+
+    def renew(self) -> Mapping[str, Any]:
+        """Raises `Refused` if the lease has ended, or the stop has failed."""
+        if not self._stop:
+            raise Refused("it has started its application again", hint=_REPEAT)
+        is_done = self._stop.done()
+        if is_done and (error := self._stop.exception()):
+            raise Refused(f"its application did not stop: {error}", hint=_REPEAT)
+        self._due_at = self._clock.monotonic() + SECONDS
+        return {"is_stopped": is_done}
+
+    def end(self) -> None:
+        self._stop, self._due_at = None, self._clock.monotonic()
+
+    def require_unbroken(self) -> None:
+        """Raise `Refused` if the application may have written files since it was stopped."""
+        self.renew()
+        if running := stopping.running_services(self._project):
+            raise Refused(f"another program has started {', '.join(running)} there", hint=_REPEAT)
+
+    def tend(self, stage: Stage) -> None:
+        """Call it often. It does not block."""
+        if self._clock.monotonic() < self._due_at or (self._tending and not self._tending.done()):
+            return
+        self._stop, self._due_at = None, self._clock.monotonic() + _RETRY_SECONDS
+        self._tending = self._worker.submit(self._fit_to, stage)
+
+    def _fit_to(self, stage: Stage) -> None:
+        project = self._project
+        with tolerated("the application's containers do not fit this machine's role", HaopError, OSError):
+            if (running := locks.command(project)) and running.get("command") in {"promote", "follow"}:
+                return
+            if stage is Stage.SOURCE:
+                stopping.undo(project, starts=True)
+            elif stage in {Stage.FOLLOWER, Stage.SUPERSEDED} and not self._is_retired:
+                if places.copied(project) or stopping.stopped_services(project):
+                    stopping.retire(project)
+                self._is_retired = True

@@ -1,0 +1,126 @@
+"""Starts the adopted application on the machine that takes the writes, and observes that it runs.
+
+Compose is not given the adopted service: it would wait for that one's next health check, and might replace it.
+"""
+
+import shlex
+import time
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from haop.adoption import application, override
+from haop.adoption.hand_over import lines_of
+from haop.adoption.record import Override
+from haop.adoption.start import command as compose_command
+from haop.docker import other_project
+from haop.docker.other_project import Container
+from haop.errors import CommandFailed, DeadlineExceeded, HaopError
+from haop.model.hint import Hint
+from haop.project import Project
+from haop.project.record_file import RecordFile
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+_STEADY_SECONDS, _SETTLE_SECONDS, _HEALTH_SECONDS = 5.0, 30.0, 600.0
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """It outlasts an interrupted promotion."""
+
+    term: int  # of that promotion
+    services: tuple[str, ...]
+
+
+def consent(project: Project) -> RecordFile[Consent]:
+    return RecordFile(project.records / "application-to-start.json", Consent, "delete it, then: haop promote")
+
+
+class Application:
+    """The services that ran on the other machine; if none are known, those of a plain `docker compose up`."""
+
+    def __init__(self, project: Project, ran: Sequence[str]) -> None:
+        self._project, self._ran = project, ran
+        self._services: list[str] | None = None
+
+    @property
+    def _lines(self) -> Override:
+        lines = lines_of(self._project)
+        assert lines
+        return lines
+
+    def command(self) -> str:
+        """What the operator would type."""
+        lines, names = self._lines, []
+        with suppress(CommandFailed):  # the command shows why
+            if (known := self._known()) and not {*known} <= {*application.configuration(lines.project)["services"]}:
+                names = known  # some have a profile
+        return " ".join(["cd", shlex.quote(lines.project.folder), "&&", compose_command(lines), *names])
+
+    def missing(self) -> list[str]:
+        """The services that ran there, and that the Compose files here lack."""
+        return [name for name in self._ran if name not in self._wanted()]
+
+    def create(self, progress: Progress) -> None:
+        with progress.step("get the application's images; create its containers"):
+            if services := self._wanted():
+                application.create(self._lines.project, *services)
+
+    def start(self, progress: Progress) -> None:
+        with progress.step("start the application"):
+            if services := self._wanted():
+                application.start(self._lines.project, *services)
+
+    def require_running(self, progress: Progress) -> None:
+        """Wait for the health checks. Raises `HaopError` if a service has failed."""
+        with progress.step("verify: the application runs"), other_project.opened(self._lines.project.name) as docker:
+
+            def observe() -> list[Container]:
+                return [each for each in docker.containers() if each.service in self._wanted() and not each.is_one_off]
+
+            def is_steady() -> bool:
+                return not any(_is_unsteady(each) for each in observe())
+
+            def is_checked() -> bool:
+                return not is_steady() or not any(each.runs and each.health == "starting" for each in observe())
+
+            with suppress(DeadlineExceeded):  # the problems say why
+                wait_until(is_steady, deadline=_SETTLE_SECONDS, pause=0.5, waiting_for="the application")
+                wait_until(is_checked, deadline=_HEALTH_SECONDS, pause=0.5, waiting_for="its health checks")
+            if found := [*problems(observe(), self._ran)]:
+                raise HaopError("; ".join(found), hint="see why, in its folder: docker compose logs")
+
+    def _known(self) -> list[str]:
+        if not self._ran:
+            return []
+        return [name for name in application.service_names(self._lines.project) if name in self._ran]
+
+    def _wanted(self) -> list[str]:
+        """With those on which they depend."""
+        lines = self._lines
+        if not override.is_written(lines):
+            hint = Hint(f"write them again: haop adopt {lines.service}", "adopt")
+            raise HaopError(f"{lines.file} lacks haop's lines", hint=hint)
+        if self._services is None:
+            found = application.configuration(lines.project, *self._known())["services"]
+            self._services = [name for name in found if name != lines.service]
+        return self._services
+
+
+def problems(containers: Sequence[Container], ran: Collection[str]) -> Iterator[str]:
+    """A service that has ended well is a job, such as a migration, unless it ran on the other machine."""
+    for each in containers:
+        if each.state == "exited":
+            if each.exit_code or each.service in ran:
+                yield f"{each.service} has ended with exit code {each.exit_code}"
+        elif _is_unsteady(each):
+            yield f"{each.service} keeps restarting"
+        elif each.state != "running":
+            yield f"{each.service} does not run ({each.state})"
+        elif each.health in {"starting", "unhealthy"}:
+            yield f"{each.service} does not pass its health check"
+
+
+def _is_unsteady(container: Container) -> bool:
+    return container.state == "restarting" or (container.runs and time.time() - container.started_at < _STEADY_SECONDS)

@@ -1,0 +1,101 @@
+"""Stops a source that answers: first its application, then its writes. Its last files and record must arrive."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from itertools import repeat
+from typing import Any
+
+from haop.cluster import Cluster
+from haop.errors import ConnectionFailed, HaopError
+from haop.follow import follower
+from haop.follow.application import lease
+from haop.follow.findings import ACCEPT_LOSS
+from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask
+from haop.model.lsn import Lsn
+from haop.system.dialogue import Operator
+from haop.system.waiting import meanwhile, wait_until
+
+_STOP_SECONDS = 3600.0
+
+
+class HandOver:
+    def __init__(self, cluster: Cluster, chosen: Plan, operator: Operator) -> None:
+        self._cluster, self._chosen, self._operator = cluster, chosen, operator
+        self._peer, self._is_planned = chosen.peer, chosen.way is Way.PLANNED
+        self._ways_out = f"take the writes back on {chosen.peer}: haop promote; or go on here: {ACCEPT_LOSS}"
+
+    def run(self, prepare: Callable[[Cluster], None]) -> bool:
+        """Returns whether the node has the source's last record. `prepare` finds the source's Compose files here."""
+        prepare(self._cluster)
+        has_primary = self._catch_up()
+        if self._chosen.stops_application:
+            with self._application_stopped():
+                return self._stop_writes(has_primary=has_primary)
+        is_lossless = self._stop_writes(has_primary=has_primary)
+        return is_lossless
+
+    def _catch_up(self) -> bool:
+        """Returns whether the source has a primary."""
+        cluster, name = self._cluster, self._cluster.project.spec.nodes[0].name
+        with self._operator.step(f"checkpoint on {self._peer}; catch up"):
+            answer = self._ask("prepare", _STOP_SECONDS, must_follow=self._is_planned)
+            if answer["primary"] and cluster.engine.observe().streams(name, from_elsewhere=True):
+                follower.engine_of(cluster).await_final_record(Lsn.parse(answer["lsn"]))
+                cluster.engine.await_replay(Lsn.parse(answer["lsn"]))
+        return bool(answer["primary"])
+
+    @contextmanager
+    def _application_stopped(self) -> Iterator[None]:
+        """Unless the source yields meanwhile, it starts the application again."""
+
+        def renew() -> None:
+            with suppress(HaopError):  # the source refuses to yield if the lease has ended
+                self._ask("keep-application-stopped", lease.SECONDS / 4)
+
+        try:
+            with self._operator.step(f"stop the application on {self._peer}"):
+                self._ask("stop-application")
+                wait_until(
+                    lambda: self._ask("keep-application-stopped")["is_stopped"],
+                    deadline=_STOP_SECONDS,
+                    pause=0.2,
+                    waiting_for=f"the application on {self._peer} to stop",
+                )
+            with meanwhile(renew, repeat(lease.SECONDS / 5), name="lease"):
+                yield
+        except BaseException:
+            with suppress(HaopError):  # then the lease ends by itself
+                if self._ask("release-application", lease.SECONDS / 4)["starts"]:
+                    self._operator.announce(f"{self._peer} keeps the writes, and starts its application again")
+            raise
+
+    def _stop_writes(self, *, has_primary: bool) -> bool:
+        with self._operator.step(f"stop and fence {self._peer}"):
+            needs_lease = self._is_planned and self._chosen.stops_application
+            ended = self._ask("yield", _STOP_SECONDS, must_follow=self._is_planned, needs_lease=needs_lease)
+            if self._has_last_record(ended, wait=self._is_planned or has_primary):
+                return True
+            if self._is_planned:
+                message = f"{self._peer} has stopped, but its last commits may not have arrived"
+                raise HaopError(message, hint=self._ways_out)
+        return False
+
+    def _has_last_record(self, ended: Mapping[str, Any], *, wait: bool) -> bool:
+        """A position proves nothing on another timeline."""
+        standbys = self._cluster.engine.observe().standbys
+        if not (ended["last"] and standbys):
+            return False
+        server, last = standbys[0].server, Lsn.parse(ended["last"])
+        if (server.system_identifier, server.timeline) != (ended["system"], ended["timeline"]):
+            return False
+        with suppress(HaopError):  # the caller reports that commits may be missing
+            if wait or server.wal_end > last:
+                follower.engine_of(self._cluster).await_final_record(last)
+                return True
+        return False
+
+    def _ask(self, what: str, seconds: float = CHECK_SECONDS, **fields: bool) -> Any:
+        try:
+            return ask(self._cluster.project, {"ask": what, **fields}, seconds)
+        except ConnectionFailed as error:
+            raise HaopError(f"{self._peer} has stopped answering: {error}", hint="repeat the command") from error

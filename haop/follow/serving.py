@@ -1,0 +1,137 @@
+"""A promotion serves the clients first: their routes and the application do not wait for standby and backups."""
+
+from haop.adoption import service
+from haop.adoption.hand_over import lines_of
+from haop.cluster import Cluster
+from haop.endpoint.feature import FEATURE as ENDPOINT
+from haop.errors import HaopError
+from haop.follow.application import starting, stopping
+from haop.follow.promotion_plan import Plan, Way
+from haop.model.health import commits_wait
+from haop.model.hint import Hint
+from haop.model.service import Service, State
+from haop.operations.apply import apply
+from haop.pooler.config import poolers
+from haop.pooler.feature import FEATURE as POOLER
+from haop.project import Project, relation
+from haop.system.dialogue import Operator
+from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
+
+
+class Serving:
+    """Its methods are in their order. A failure of the application does not end the promotion."""
+
+    def __init__(self, project: Project, chosen: Plan, operator: Operator) -> None:
+        self._project, self._chosen, self._operator = project, chosen, operator
+        self._application = starting.Application(project, chosen.services or ()) if lines_of(project) else None
+        self._was_tried = False
+        self.command: str | None = None  # that the operator must type
+        self.failure: HaopError | None = None
+
+    def record_consent(self) -> None:
+        chosen = self._chosen
+        consent = starting.Consent(chosen.next_term, chosen.services or ())
+        with tolerated("after an interruption, the application needs --start-application", OSError):
+            starting.consent(self._project).write(consent if chosen.starts_application else None)
+
+    def prepare(self, cluster: Cluster) -> None:
+        """While the source still serves: do whatever need not wait for its stop."""
+        if self._application and self._chosen.starts_application:
+            try:
+                self._application.create(self._operator)
+            except HaopError as error:
+                if self._chosen.way is Way.PLANNED:
+                    ways_out = (
+                        f"{error.hint or 'correct that'}; or go on without it: haop promote --no-start-application"
+                    )
+                    hint = Hint(ways_out, includes=[error.hint])
+                    raise HaopError(f"the application cannot start here: {error.message}", hint=hint) from error
+        with tolerated("the clients' routes will start later"):
+            _create_poolers(Cluster.of(cluster.project.whole), self._operator)
+            service.start(cluster, self._operator)
+
+    def serve(self, cluster: Cluster) -> bool:
+        """Start the routes and the application, unless commits wait for a standby. Returns whether that was done."""
+        if self._was_tried:
+            return True
+        primary = cluster.engine.observe().primary
+        if not primary or commits_wait(cluster.project.spec, primary.server):
+            return False
+        try:
+            _start_routes(cluster, self._operator)
+        except HaopError as error:  # `haop up` may repair it
+            self._fail(error)
+            return False
+        self._was_tried, self.failure = True, None
+        if self._application:
+            self._start(self._application)
+        return True
+
+    def verify(self) -> None:
+        """At the end, when an application that cannot work has had the time to fail."""
+        if not (self._application and self._chosen.starts_application) or self.failure:
+            return
+        if not self._was_tried:
+            self._fail(HaopError("the database confirms no commit", hint="see why: haop status"))
+            return
+        try:
+            self._application.require_running(self._operator)
+            starting.consent(self._project).write(None)
+        except HaopError as error:
+            self._fail(error)
+
+    def _start(self, application: starting.Application) -> None:
+        chosen, operator = self._chosen, self._operator
+        with tolerated("the application's restart policies were not restored", HaopError, OSError):
+            stopping.undo(self._project, starts=chosen.starts_application and chosen.way is Way.TAKE_BACK)
+        if not chosen.starts_application:
+            self.command = application.command()
+            operator.announce(f"the database takes writes; start the application now: {self.command}")
+            return
+        try:
+            application.start(operator)
+        except HaopError as error:
+            operator.warn(f"the application did not start: {error.message}", error.hint or application.command())
+            self._fail(error)
+            return
+        if missing := application.missing():
+            operator.warn(f"not started, because the Compose files here lack them: {', '.join(missing)}")
+        operator.remark("the application is started: point your DNS name or load balancer at this machine")
+
+    def _fail(self, error: HaopError) -> None:
+        if self._chosen.starts_application:
+            hint = Hint(
+                f"{error.hint or 'correct that'}; then: haop promote --start-application", includes=[error.hint]
+            )
+            message = f"this machine is promoted, but the application does not work: {error.message}"
+            self.failure = HaopError(message, hint=hint)
+
+
+def complete(cluster: Cluster, progress: Progress) -> None:
+    """For `haop up`, which completes an interrupted promotion: start the application, if that was agreed."""
+    project = cluster.project
+    own, consent = relation.read(project.records), starting.consent(project).read()
+    if own and consent and consent.term == own.term:
+        with tolerated("the application was not started"):
+            service.start(cluster, progress)
+            starting.Application(project, consent.services).start(progress)
+            starting.consent(project).write(None)
+
+
+def _start_routes(cluster: Cluster, progress: Progress) -> None:
+    service.start(cluster, progress)
+    for name, pooler in _create_poolers(cluster, progress).items():
+        with progress.step(f"start {name}"):
+            cluster.runtime.start(pooler)
+            POOLER.after_up(cluster, progress)
+    ENDPOINT.after_up(cluster, progress)
+
+
+def _create_poolers(cluster: Cluster, progress: Progress) -> dict[str, Service]:
+    """Those that do not run. They are the only routes that a follower lacks."""
+    names = poolers(cluster.project.spec.sidecars)
+    due = {name: cluster.sidecar(name) for name in names if cluster.runtime.state(name).state is not State.RUNNING}
+    if due:
+        apply(cluster, progress, due)
+    return due
