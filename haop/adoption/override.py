@@ -5,7 +5,6 @@ merges like another file. The user's lines are unchanged. `start.py` chooses the
 """
 
 import os
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.adoption import application, override_text
+from haop.adoption.markers import END, LINES
 from haop.adoption.record import AdoptedVolume, ComposeProject, OldContainer, OldServer, Override
 from haop.endpoint import guest
 from haop.errors import HaopError
@@ -21,7 +21,6 @@ from haop.model.named_folder import folder_in
 from haop.project import STATE, rendering
 from haop.system import state_file
 
-_LINES = re.compile(rf"(?ms)^{override_text.BEGIN}\r?$.*?^{override_text.END}\r?$\n?".encode())
 _DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _INNER_PORT = 5432
 
@@ -56,7 +55,7 @@ def plan(
     text = rendering.override(
         {
             "heading": override_text.heading(relative, old.service),
-            "end": override_text.END,
+            "end": END,
             "service": old.service,
             "cluster": spec.name,
             "keys": guest.KEYS,
@@ -203,19 +202,19 @@ def put(override: Override, text: str) -> None:
     """Replace the lines that the file has."""
     file = Path(override.file).resolve()
     if text != written(override):
-        _replace(file, _LINES.sub(lambda _: text.encode(), file.read_bytes()))
+        _replace(file, LINES.sub(lambda _: text.encode(), file.read_bytes()))
 
 
 def file_in(folder: Path) -> Path | None:
     """The Compose file of that folder that has haop's lines."""
     return next(
-        (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and _LINES.search(file.read_bytes())), None
+        (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and LINES.search(file.read_bytes())), None
     )
 
 
 def written(override: Override) -> str:
     """The lines that the file has, if any."""
-    found = Path(override.file).is_file() and _LINES.search(Path(override.file).read_bytes())
+    found = Path(override.file).is_file() and LINES.search(Path(override.file).read_bytes())
     return found[0].decode() if found else ""
 
 
@@ -226,7 +225,7 @@ def _naming(text: str, override: Override, root: Path) -> str:
 
 def without_lines(file: Path) -> bytes:
     """What the user has written in that file."""
-    return _LINES.sub(b"", file.read_bytes()) if file.exists() else b""
+    return LINES.sub(b"", file.read_bytes()) if file.exists() else b""
 
 
 def service_without_lines(override: Override, private: Path) -> Mapping[str, Any]:
@@ -284,7 +283,7 @@ def remove(override: Override) -> None:
     file, copy = Path(override.file).resolve(), Path(override.copy or os.devnull)
     if not file.exists():
         return
-    text = _LINES.sub(b"", file.read_bytes())
+    text = LINES.sub(b"", file.read_bytes())
     if not override.copy and not text.strip():
         state_file.remove(file)
     elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):

@@ -5,13 +5,13 @@ import re
 from collections.abc import Sequence
 
 from haop.adoption import former_lines
+from haop.adoption.markers import BEGIN
 from haop.endpoint import guest
 from haop.endpoint.config import settings_checksum
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec
 from haop.project import CONFIG
 
-BEGIN, END = "# >>> haop adopt", "# <<< haop adopt"
 NETWORK = "haop-cluster"
 
 _UNUSED = "x-haop-"  # Compose ignores keys that begin with x-

@@ -1,7 +1,7 @@
 """The hooks through which commands call features without naming them; `haop/features.py` lists the features."""
 
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from pathlib import Path
 from typing import ClassVar
@@ -66,8 +66,9 @@ class Feature:
     def follow_passwords(self, cluster: Cluster) -> None:
         """Called by the guard every few seconds, while an application has other passwords than `.env`."""
 
-    def supervise(self, cluster: Cluster, until: threading.Event) -> None:
-        """With `[follow]`: a thread of the guard, until the event is set. To set it restarts the guard."""
+    def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
+        """With `[follow]`, by their names. Each runs until the event is set; to set it restarts the guard."""
+        return {}
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         """Findings that only `haop up` prints; they do not change its exit code."""

@@ -3,7 +3,8 @@
 import json
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +45,15 @@ def ask(records: Path, peer: Endpoint | None, request: Mapping[str, Any], second
         ConnectionFailed: there is none within so many seconds.
         Refused: with its reason.
     """
+    with session(records, peer, request, seconds) as (_, answer):
+        return answer
+
+
+@contextmanager
+def session(
+    records: Path, peer: Endpoint | None, request: Mapping[str, Any], seconds: float
+) -> Iterator[tuple[ssl.SSLSocket, Any]]:
+    """As `ask`, but the connection stays open during the block."""
     found = relation.read(records)
     if not (found and found.peer_certificate):
         raise ConnectionFailed("the relation has ended")
@@ -58,7 +68,7 @@ def ask(records: Path, peer: Endpoint | None, request: Mapping[str, Any], second
             link.settimeout(seconds)
             link.sendall(line(request))
             with link.makefile("rb") as answer:
-                return parsed(answer.readline(LONGEST_LINE))
+                yield link, parsed(answer.readline(LONGEST_LINE))
     except OSError as error:
         raise ConnectionFailed(f"{peer}: {reason(error)}") from error
 

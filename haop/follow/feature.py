@@ -5,7 +5,7 @@
 import os
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from haop.cluster import Cluster
@@ -70,10 +70,11 @@ class FollowFeature(Feature):
             ending.begin_offsite_line(cluster)
         return ()
 
-    def supervise(self, cluster: Cluster, until: threading.Event) -> None:
+    def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
         from haop.follow import supervision
+        from haop.follow.application import supervision as of_files
 
-        supervision.supervise(cluster, until)
+        return {self.name: supervision.supervise, "files": of_files.supervise}
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         project = cluster.project

@@ -18,9 +18,11 @@ from typing import Any, TypeAlias
 
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.follow import channel, servers
+from haop.follow.application import protocol
 from haop.follow.config import PORT, RECORDS
 from haop.follow.exchange import INTERVAL_SECONDS, Exchange
-from haop.model.config.endpoint import EVERY_ADDRESS
+from haop.follow.relay import CHUNK, relay
+from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
@@ -32,7 +34,6 @@ _LOG = logging.getLogger("haop.follow")
 GUARD_SOCKET = f"{relation.FOLDER}/guard"
 HOLD = f"{relation.FOLDER}/held"  # until its time of change, the follower's sessions are refused
 _ROLE_PORT = 5433
-_CHUNK = 2**18
 
 _Reader: TypeAlias = asyncio.StreamReader
 _Writer: TypeAlias = asyncio.StreamWriter
@@ -77,7 +78,7 @@ class Link:
     async def _tell_role(self, reader: _Reader, writer: _Writer) -> None:
         """Answers a login with an error, in PostgreSQL's protocol: the nodes' image may have only psql."""
         with closing(writer), suppress(OSError), tolerated("a node was not given its role"):
-            await asyncio.wait_for(reader.read(_CHUNK), channel.CONNECT_SECONDS)
+            await asyncio.wait_for(reader.read(CHUNK), channel.CONNECT_SECONDS)
             fields = f"SFATAL\0C08004\0Mhaop: role {self._exchange.role}\0\0".encode()
             writer.write(b"E" + struct.pack("!I", len(fields) + 4) + fields)
             await writer.drain()
@@ -87,17 +88,18 @@ class Link:
             if not self._peer or self._exchange.own().stage is not Stage.FOLLOWER:
                 return
             tls = channel.tls(self._records, self._certificate, is_server=False)
-            connecting = asyncio.open_connection(self._peer.host, self._peer.port, ssl=tls, limit=_CHUNK)
+            connecting = asyncio.open_connection(self._peer.host, self._peer.port, ssl=tls, limit=CHUNK)
             far_reader, far_writer = await asyncio.wait_for(connecting, channel.CONNECT_SECONDS)
             far_writer.write(channel.line({"ask": "postgres"}))
-            await _relay((reader, far_writer), (far_reader, writer))
+            await relay((reader, far_writer), (far_reader, writer))
 
     async def _serve(self, reader: _Reader, writer: _Writer) -> None:
         with closing(writer), suppress(OSError, ValueError, KeyError):
             request = json.loads(await asyncio.wait_for(reader.readline(), 2 * channel.CONNECT_SECONDS))
             try:
-                if request["ask"] == "postgres":
-                    await self._to_primary(reader, writer)
+                streams = {"postgres": self._to_primary, "files": self._to_guard_of_files, "rsync": _to_rsync}
+                if stream := streams.get(request["ask"]):
+                    await stream(reader, writer)
                     return
                 answer = await self._answer(request)
             except HaopError as error:
@@ -112,8 +114,16 @@ class Link:
         own = self._exchange.own()
         if own.stage is Stage.SOURCE and not own.is_ended and (node := await asyncio.to_thread(self._exchange.observe)):
             address = servers.address(node.name)
-            near_reader, near_writer = await asyncio.open_connection(address.host, address.port, limit=_CHUNK)
-            await _relay((reader, near_writer), (near_reader, writer))
+            near_reader, near_writer = await asyncio.open_connection(address.host, address.port, limit=CHUNK)
+            await relay((reader, near_writer), (near_reader, writer))
+
+    async def _to_guard_of_files(self, reader: _Reader, writer: _Writer) -> None:
+        """This container has none of the application's files: see `application/protocol.py`."""
+        try:
+            near_reader, near_writer = await asyncio.open_unix_connection(self._records / protocol.GUARD_SOCKET)
+        except OSError as error:
+            raise Refused("the source's guard does not answer", hint=only_up("there")) from error
+        await relay((reader, near_writer), (near_reader, writer))
 
     async def _answer(self, request: Mapping[str, Any]) -> Mapping[str, Any]:
         match request["ask"]:
@@ -166,20 +176,15 @@ class Link:
             raise Refused("its guard does not answer", hint=only_up("there")) from error
 
 
-async def _relay(*directions: tuple[_Reader, _Writer]) -> None:
-    """Copy in both directions, until one ends. What was read before is still delivered."""
-
-    async def copy(reader: _Reader, writer: _Writer) -> None:
-        with suppress(OSError):
-            while chunk := await reader.read(_CHUNK):
-                writer.write(chunk)
-                await writer.drain()
-
-    copies = [asyncio.create_task(copy(*each)) for each in directions]
-    await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
-    for task, (_, writer) in zip(copies, directions, strict=True):
-        task.cancel()
-        writer.close()
+async def _to_rsync(reader: _Reader, writer: _Writer) -> None:
+    """The daemon has just been started, and may not listen yet."""
+    async with asyncio.timeout(protocol.SILENT_SECONDS):
+        while True:
+            with suppress(ConnectionRefusedError):
+                near_reader, near_writer = await asyncio.open_connection(LOOPBACK, protocol.DAEMON_PORT, limit=CHUNK)
+                break
+            await asyncio.sleep(0.02)
+    await relay((reader, near_writer), (near_reader, writer))
 
 
 def main() -> None:

@@ -12,7 +12,7 @@ from functools import partial
 
 from haop.agent import docker_socket
 from haop.cluster import Cluster, trends
-from haop.cluster.feature import Feature, features
+from haop.cluster.feature import features
 from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError, NoPrimary
 from haop.guard import application_stack, failed_services, own_container, process
@@ -160,8 +160,8 @@ class Guard:
 
     def _supervise_features(self, until: threading.Event) -> None:
         for feature in features(of_follower=True):
-            if type(feature).supervise is not Feature.supervise:
-                run_supervised(feature.name, partial(feature.supervise, self._cluster, until), until, self._problems)
+            for name, work in feature.guard_threads().items():
+                run_supervised(name, partial(work, self._cluster, until), until, self._problems)
 
     def _follow_passwords(self, until: threading.Event) -> None:
         while not until.wait(_PASSWORD_SECONDS):

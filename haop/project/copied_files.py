@@ -1,6 +1,7 @@
 """How far a follower's copy of the application's files has come; `haop/follow/application/` makes that copy."""
 
 import json
+import time
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from enum import StrEnum
@@ -9,8 +10,7 @@ from pathlib import Path
 from haop.project.record_file import Damaged, RecordFile
 from haop.system import state_file
 
-FOLDER = "link/files"  # among the records
-STATE = "copied.json"
+_STATE = "link/copied.json"  # among the records
 
 
 class Obstacle(StrEnum):
@@ -64,7 +64,7 @@ def container_name(cluster: str) -> str:
 def read(records: Path) -> CopiedFiles | None:
     """None if none was written that can be read."""
     with suppress(Damaged, OSError):
-        return RecordFile(records / FOLDER / STATE, CopiedFiles).read()
+        return RecordFile(records / _STATE, CopiedFiles).read()
     return None
 
 
@@ -74,5 +74,10 @@ def of_term(records: Path, term: int) -> CopiedFiles | None:
     return state if state and state.term == term else None
 
 
+def resumed(records: Path, term: int) -> CopiedFiles:
+    """The state of that term, or a new one."""
+    return of_term(records, term) or CopiedFiles(term=term, since=time.time())
+
+
 def write(records: Path, state: CopiedFiles) -> None:
-    state_file.replace(records / FOLDER / STATE, json.dumps(asdict(state)))
+    state_file.replace(records / _STATE, json.dumps(asdict(state)))

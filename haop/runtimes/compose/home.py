@@ -21,7 +21,7 @@ _MOUNT = Path("/", RECORDS_VOLUME)  # in the containers that have the volume
 _REFILLED = ".refilled"
 # Locks, spare files, and the log of a guard that is a process.
 _IGNORED = ("lock", "acting", "next", "promotion-held", "claims", "collecting", "*.new", "log", "log.*")
-_VOLATILE = ("state.json", "contact.json", "trends.json")
+_VOLATILE = ("state.json", "contact.json", "copied.json", "round", "trends.json")
 _BUSY = 75
 _REFILL = f'await_commands -n || exit {_BUSY}\nif is_home_lost; then open_homes "$1"; fi\nrefill_home\n'
 

@@ -508,7 +508,7 @@ class ComposeRuntime(Runtime):
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove containers and networks; with `volumes`, the volumes and the home. Needs no file of `stack/`."""
-        from haop.docker import helpers, orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.docker import file_workers, helpers, orphans  # noqa: PLC0415 - takes 150 ms
 
         containers = self.stack.containers
         containers.check_all()
@@ -522,6 +522,7 @@ class ComposeRuntime(Runtime):
         names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network a guest could never start again
+        file_workers.remove_all(containers)
         networks = list(self._networks.names)
         if self._spec.application.shares_machine and not volumes:
             networks = networks[1:]

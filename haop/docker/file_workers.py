@@ -1,0 +1,133 @@
+"""Containers that work on users' files at a low priority. They belong to a cluster, but not to its Compose file."""
+
+import io
+import tarfile
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any
+
+from docker.errors import APIError, NotFound
+from docker.types import LogConfig, Mount
+
+from haop.docker import helpers, temporary
+from haop.docker.containers import IDENTITY, Containers
+from haop.docker.engine import translate_errors
+from haop.docker.volumes import INTERNAL
+
+_WORKER, _VERSION = "io.haop.worker", "io.haop.worker-version"
+_LOW_PRIORITY = ("nice", "-n", "19", "ionice", "--ignore", "--class", "best-effort", "--classdata", "7")
+_CPU_SHARES = 256  # `nice` counts only within a container
+_STOP_SECONDS = 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Worker:
+    """It runs as root, and can write only to its mounts. Those are given from source to target."""
+
+    name: str
+    image: str
+    argv: Sequence[str]
+    capabilities: Sequence[str]
+    network: str
+    read_only: Mapping[str, str] = field(default_factory=dict)  # folders, which must exist
+    writable: Mapping[str, str] = field(default_factory=dict)  # folders and volumes; Docker creates missing ones
+    environment: Mapping[str, str] = field(default_factory=dict)
+    version: str = ""  # a worker that has one is restarted by Docker
+
+
+def create(containers: Containers, worker: Worker) -> None:
+    """In place of any earlier one."""
+    temporary.remove(containers.client, worker.name)
+    host = {
+        "network_mode": worker.network,
+        "mounts": _read_only(worker.read_only),
+        "binds": [f"{source}:{target}" for source, target in worker.writable.items()],
+        "read_only": True,
+        "cap_drop": ["ALL"],
+        "cap_add": [*worker.capabilities],
+        "security_opt": ["no-new-privileges:true", "label=disable"],  # a new label would lock the application out
+        "cpu_shares": _CPU_SHARES,
+        "restart_policy": {"Name": "unless-stopped" if worker.version else "no"},
+        "log_config": LogConfig(type="json-file", config={"max-size": "1m"}),
+    }
+    labels = {
+        "com.centurylinklabs.watchtower.enable": "false",
+        "wud.watch": "false",
+        IDENTITY: containers.identity,
+        INTERNAL: "true",
+        _WORKER: containers.identity,
+        _VERSION: worker.version,
+    }
+    settings: dict[str, Any] = {"name": worker.name, "user": "0", "environment": dict(worker.environment)}
+    with translate_errors(f"create {worker.name}"):
+        argv = (*_LOW_PRIORITY, *worker.argv)
+        temporary.create(containers.client, worker.image, argv, host, labels=labels, **settings)
+
+
+def put(containers: Containers, name: str, folder: str, files: Mapping[str, bytes]) -> None:
+    """Write files into one of its volumes."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for path, content in files.items():
+            member = tarfile.TarInfo(path)
+            member.size, member.mode = len(content), 0o600
+            archive.addfile(member, io.BytesIO(content))
+    with translate_errors(f"write the files of {name}"):
+        containers.client.put_archive(name, folder, buffer.getvalue())
+
+
+def start(containers: Containers, name: str) -> None:
+    with translate_errors(f"start {name}"):
+        containers.client.start(name)
+
+
+def running_version(containers: Containers, name: str) -> str | None:
+    """None if it does not run."""
+    with translate_errors(f"inspect {name}"), suppress(NotFound):
+        found = containers.client.inspect_container(name)
+        if found["State"]["Running"]:
+            return str(found["Config"]["Labels"][_VERSION])
+    return None
+
+
+def stop(containers: Containers, name: str) -> None:
+    """Give it a moment to clean up, and remove it."""
+    with translate_errors(f"stop {name}"), suppress(NotFound):
+        containers.client.stop(name, timeout=_STOP_SECONDS)
+        temporary.remove(containers.client, name)
+
+
+def remove_all(containers: Containers) -> None:
+    helpers.remove_labelled(containers, f"{_WORKER}={containers.identity}")
+
+
+def ensure_volume(containers: Containers, name: str, labels: Mapping[str, str]) -> None:
+    if not volume_folder(containers, name):
+        with translate_errors(f"create the volume {name}"):
+            containers.client.create_volume(name, labels=dict(labels))
+
+
+def volume_folder(containers: Containers, name: str) -> str | None:
+    """None if there is no such volume."""
+    with translate_errors(f"inspect the volume {name}"), suppress(NotFound):
+        return str(containers.client.inspect_volume(name)["Mountpoint"])
+    return None
+
+
+def has_folder(containers: Containers, image: str, path: str) -> bool:
+    """Whether Docker's machine has it: Docker refuses to create a container with a mount that is missing."""
+    host = {"mounts": _read_only({path: "/folder"})}
+    with translate_errors(f"look for {path}"):
+        try:
+            with temporary.container(containers.client, image, temporary.NO_PROGRAM, host):
+                return True
+        except APIError as error:
+            if error.status_code != HTTPStatus.BAD_REQUEST:
+                raise
+    return False
+
+
+def _read_only(folders: Mapping[str, str]) -> list[Mount]:
+    return [Mount(target, source, type="bind", read_only=True) for source, target in folders.items()]

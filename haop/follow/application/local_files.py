@@ -1,0 +1,59 @@
+"""The files of a place on the follower. No symbolic link is followed."""
+
+import os
+import stat
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+
+from haop.errors import HaopError
+from haop.follow.application import compose_files, rsync
+from haop.follow.application.protocol import Mounted
+
+
+class LocalFiles:
+    def __init__(self, place: Mounted, lines_file: str) -> None:
+        self.folder = Path(place.path)
+        self._place = place
+        self._is_volume = not place.location.startswith("/")
+        self.lines_file = lines_file.removeprefix(f"{place.location}/")  # absolute if it is in another place
+
+    def create(self) -> None:
+        if self.folder.resolve() != self.folder:
+            raise HaopError("it is behind a symbolic link on the follower")
+        self.folder.mkdir(parents=True, exist_ok=True)
+
+    def require_inside(self, path: str) -> None:
+        """Besides rsync's own check, because the source chooses the names."""
+        is_skipped = any(f"{path}/".startswith(f"{each}/") for each in self._place.skipped)
+        if is_skipped or {"", ".", ".."} & set(path.split("/")):
+            raise HaopError(f"the source has offered a path outside it: {path}")
+
+    def status(self, path: str) -> os.stat_result | None:
+        """None if it is missing, or behind a link."""
+        with suppress(OSError):
+            found = (self.folder / path).lstat()
+            if not any((self.folder / each).is_symlink() for each in PurePosixPath(path).parents[:-1]):
+                return found
+        return None
+
+    def may_have_lines(self, path: str, size: int) -> bool:
+        if self._is_volume or size > compose_files.LARGEST_BYTES:
+            return False
+        return path.endswith(compose_files.SUFFIXES) or path == self.lines_file
+
+    def text(self, path: str) -> bytes | None:
+        """That of a file which may have haop's lines."""
+        found = self.status(path)
+        if found and stat.S_ISREG(found.st_mode) and self.may_have_lines(path, found.st_size):
+            return (self.folder / path).read_bytes()
+        return None
+
+    def version(self, path: str) -> str | None:
+        """It changes with each edit; None if the file is missing."""
+        if not (found := self.status(path)):
+            return None
+        if stat.S_ISDIR(found.st_mode):
+            return rsync.FOLDER
+        if self.may_have_lines(path, found.st_size) and (text := self.text(path)) is not None:
+            return compose_files.version(text)
+        return f"{found.st_size} {rsync.modified(found)}"

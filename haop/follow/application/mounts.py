@@ -1,0 +1,48 @@
+"""Where a container of the copy has each place, and what it must leave out there."""
+
+from collections.abc import Iterable, Sequence
+from pathlib import PurePosixPath
+
+from haop.backup.config import archives
+from haop.follow.application.places import Places, excluded_in, is_excluded
+from haop.follow.application.protocol import Mounted
+from haop.follow.config import link_of
+from haop.project import Project
+
+
+def of(project: Project, chosen: Places) -> tuple[Mounted, ...]:
+    """With today's data folders and repositories, which may have moved into a place since the set-up."""
+    spec, link = project.whole.spec, link_of(project.spec)
+    assert link
+    repositories = (each.repository for each in archives(spec.sidecars).values())
+    return layout(chosen, link.exclude, [*chosen.private, *spec.application.volumes.values(), *repositories])
+
+
+def layout(chosen: Places, exclude: Sequence[str], private: Sequence[str]) -> tuple[Mounted, ...]:
+    """Outer places come first. Only those are mounted: Docker would follow a link that has replaced an inner one."""
+    locations = sorted(place.location for place in chosen.places)
+    found = []
+    for place in sorted(chosen.places, key=lambda each: each.location):
+        path = PurePosixPath(place.location)
+        if is_excluded(place.name, exclude) or any(map(path.is_relative_to, private)):
+            continue
+        mount = next(filter(path.is_relative_to, locations))
+        mount_point = f"/places/{locations.index(mount)}"
+        found.append(
+            Mounted(
+                name=place.name,
+                location=place.location,
+                path=str(mount_point / path.relative_to(mount)),
+                mount=mount,
+                mount_point=mount_point,
+                maps_operator=place.maps_operator,
+                skipped=_below(path, [*private, *locations]),
+                excluded=tuple(excluded_in(place.name, exclude)),
+            )
+        )
+    return tuple(found)
+
+
+def _below(folder: PurePosixPath, paths: Iterable[str]) -> tuple[str, ...]:
+    inner = {str(path.relative_to(folder)) for path in map(PurePosixPath, paths) if folder in path.parents}
+    return tuple(sorted(inner))

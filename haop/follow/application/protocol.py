@@ -1,0 +1,87 @@
+"""What the parts of the copy tell each other.
+
+For a round the follower asks the source's link for `files`. The guard there starts the daemon, answers with `Served`,
+and removes the daemon when that connection ends or falls silent. Each connection that asks for `rsync` reaches it.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from haop.project import relation
+
+GUARD_SOCKET = f"{relation.FOLDER}/files"
+REQUEST = f"{relation.FOLDER}/round"  # a command writes a new word into it, to get a round at once
+DAEMON_PORT = 8873  # on the loopback interface of the source's link
+BEAT_SECONDS, SILENT_SECONDS = 5.0, 30.0
+STORE = "/store"  # the follower's volume for kept files
+TASK = "task.json"  # in it
+PARTIAL = ".haop-partial"  # in a place on the follower, while files arrive
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Module:
+    index: int
+    hidden: tuple[str, ...]  # the follower must not take these for deleted
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Inherited:
+    """What the source had of the other machine's files when it was promoted."""
+
+    term: int
+    until: float  # by the other machine's clock
+    edited: tuple[str, ...]  # of these it had its own version
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Served:
+    at: float
+    user: int  # its operator
+    group: int
+    modules: Mapping[str, Module | None]  # by the names of the places; None: the source excludes it
+    inherited: Inherited | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mounted:
+    """A place in a container."""
+
+    name: str
+    location: str
+    path: str
+    mount: str  # the location that Docker mounts for it: its own, or that of a place around it
+    mount_point: str
+    maps_operator: bool
+    skipped: tuple[str, ...]  # relative paths: private ones, and other places
+    excluded: tuple[str, ...]  # patterns of the user
+
+    @property
+    def hidden(self) -> tuple[str, ...]:
+        """As patterns of rsync, relative to the place."""
+        return (PARTIAL, *map(_literal, self.skipped), *self.excluded)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Task:
+    """The settings of the follower's container."""
+
+    host: str
+    port: int
+    term: int
+    user: int
+    group: int
+    places: tuple[Mounted, ...]
+    served_term: int | None  # the last one in which this machine was the source
+    lines_file: str  # the path on this machine
+    lines: str
+
+
+def _literal(path: str) -> str:
+    r"""In a pattern of rsync a backslash escapes only if there is a wildcard.
+
+    >>> print(_literal(r"a\b"), _literal(r"a\b[1]"))
+    a\b a\\b\[1]
+    """
+    if not set(path) & set("*?["):
+        return path
+    return "".join(f"\\{each}" if each in "*?[\\" else each for each in path)

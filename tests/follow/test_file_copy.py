@@ -1,0 +1,317 @@
+"""Rounds of the follower's copy between two folders, with the source's real rsync daemon."""
+
+import json
+import os
+import random
+import shutil
+import socket
+import stat
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from tempfile import mkdtemp
+
+import pytest
+
+from haop.follow.application import mounts, rsync, sender
+from haop.follow.application.places import Place, Places
+from haop.follow.application.protocol import Inherited, Module, Served, Task
+from haop.follow.application.receiver import Receiver
+from haop.follow.application.store import Store
+from haop.follow.application.update import Update
+from haop.project import copied_files
+from haop.project.copied_files import Obstacle
+from haop.system.waiting import wait_until
+from tests import support
+
+pytestmark = [
+    pytest.mark.quick,
+    pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("rsync"), reason="needs root and rsync"),
+]
+THEIR_LINES = "# >>> haop adopt\n---\nx: first\n# <<< haop adopt\n"
+OWN_LINES = THEIR_LINES.replace("first", "second")
+DAY = 86400
+
+
+class Folders:
+    """Each machine has the places `.` and `./data/uploads`, and its database in `postgres`."""
+
+    def __init__(self, folder):
+        self.folder, self.source, self.follower = folder, folder / "source", folder / "follower"
+        self.store = Store(folder / "store")
+        for each in (self.source, self.follower, self.store.folder):
+            each.mkdir()
+
+    def copy(self, *, exclude=(), hidden=(), served_term=None, inherited=None):
+        theirs = _mounted(self.source, hidden)
+        modules = {".": None, "./data/uploads": None}
+        modules |= {each.name: Module(index=index, hidden=each.hidden) for index, each in enumerate(theirs)}
+        task = Task(
+            host="",
+            port=0,
+            term=0,
+            user=2001,
+            group=2002,
+            places=_mounted(self.follower, exclude),
+            served_term=served_term,
+            lines_file=f"{self.follower}/compose.yaml",
+            lines=OWN_LINES,
+        )
+        with self.daemon(theirs) as url:
+            served = Served(at=time.time(), user=1001, group=1002, modules=modules, inherited=inherited)
+            Receiver(task, self.folder, self.store).copy(url, served, time.time())
+        return copied_files.read(self.folder)
+
+    def complete(self, **options):
+        state = self.copy(**options)
+        assert state.problem is None
+        return state
+
+    @contextmanager
+    def daemon(self, places):
+        port, modules = support.free_ports(1), json.dumps([(each.path, each.hidden) for each in places])
+        argv = (sys.executable, "-IS", sender.__file__, mkdtemp(dir=self.folder), str(port), modules)
+        with subprocess.Popen(argv, stdin=subprocess.DEVNULL) as daemon:
+            try:
+                wait_until(lambda: _listens(port), deadline=30, waiting_for="rsync")
+                yield f"rsync://127.0.0.1:{port}"
+            finally:
+                daemon.kill()
+
+    def kept(self, kind="kept"):
+        rounds = sorted(self.store.folder.glob(f"{kind}/*"))
+        return sorted(pair for each in rounds for pair in contents(each / self.follower.relative_to("/")).items())
+
+
+def _mounted(folder, exclude):
+    own = Place(name=".", location=str(folder), maps_operator=True)
+    uploads = Place(name="./data/uploads", location=f"{folder}/data/uploads")
+    chosen = Places(places=(uploads, own), user=0, group=0, private=())
+    return tuple(replace(each, path=each.location) for each in mounts.layout(chosen, exclude, [f"{folder}/postgres"]))
+
+
+def _listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def write(folder, files, age=0):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+        os.utime(folder / name, (time.time() - age,) * 2)
+
+
+def contents(folder):
+    found = {}
+    for parent, folders, files in os.walk(folder):
+        for path in (Path(parent, name) for name in folders + files):
+            if path.is_symlink():
+                found[str(path.relative_to(folder))] = f"-> {path.readlink()}"
+            elif not path.is_dir():
+                found[str(path.relative_to(folder))] = path.read_text() if path.is_file() else "special"
+    return found
+
+
+def rights(path):
+    found = path.lstat()
+    return found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)
+
+
+@pytest.fixture
+def pair(tmp_path):
+    return Folders(tmp_path)
+
+
+def test_any_name_is_copied_replaced_and_deleted(pair):
+    names = ["#a", ";a", "-a", " a ", "a\nb", "a|b|", "ñ", "\udcff", "a\\#012", "*", "[a]\\/b", "a -> b", "%n", "a\r"]
+    write(pair.source, dict.fromkeys([*names, "rest"], "1"))
+    assert pair.complete().files == len(names) + 1
+    write(pair.source, dict.fromkeys(names, "2"))
+    pair.complete()
+    assert contents(pair.follower) == contents(pair.source)
+    for name in names:
+        (pair.source / name).unlink()
+    assert pair.complete().edited == ()
+    assert contents(pair.follower) == {"rest": "1"}
+    assert pair.kept() == sorted((name, text) for name in names for text in "12")
+    pair.store.expire(time.time() + 6.9 * DAY)
+    assert len(pair.kept()) == 2 * len(names)
+    pair.store.expire(time.time() + 7.1 * DAY)
+    assert pair.kept() == []
+
+
+def test_owners_and_modes_are_kept_but_no_privileges(pair):
+    write(pair.source, {"run": "x", "compose.yaml": THEIR_LINES, "data/uploads/a": "x"})
+    for name, mode in {"run": 0o6750, "compose.yaml": 0o640, "data/uploads/a": 0o600, "data/uploads": 0o2770}.items():
+        os.chown(pair.source / name, 1001, 1002)
+        (pair.source / name).chmod(mode)
+    os.setxattr(pair.source / "run", "security.capability", bytes.fromhex("0100000280" + "00" * 15))
+    os.mkfifo(pair.source / "pipe")
+    os.mknod(pair.source / "null", stat.S_IFCHR, os.makedev(1, 3))
+    pair.follower.chmod(0o710)
+    pair.complete()
+    assert {name: rights(pair.follower / name) for name in [*contents(pair.follower), "data/uploads", "."]} == {
+        ".": (0, 0, 0o710),
+        "run": (2001, 2002, 0o750),
+        "compose.yaml": (2001, 2002, 0o640),
+        "data/uploads": (1001, 1002, 0o2770),
+        "data/uploads/a": (1001, 1002, 0o600),
+    }
+    assert "security.capability" not in os.listxattr(pair.follower / "run")
+
+
+def test_the_database_and_what_either_machine_excludes_are_left_alone(pair):
+    names = ("postgres/base", "a.log", "data/uploads/tmp/a", "rest", "data/uploads/rest")
+    write(pair.source, dict.fromkeys(names, "first"))
+    write(pair.follower, dict.fromkeys(names[:3], "second"), age=DAY)
+    assert pair.complete(exclude=["./*.log"], hidden=["./data/uploads/tmp"]).edited == ()
+    assert contents(pair.follower) == dict.fromkeys(names, "first") | dict.fromkeys(names[:3], "second")
+
+
+def test_no_link_is_followed_on_either_machine(pair):
+    write(outside := pair.folder / "outside", {"uploads/secret": "x"})
+    write(pair.source, {"media/a": "1", "data/uploads/a": "1"})
+    (pair.source / "out").symlink_to(outside)
+    (pair.follower / "media").symlink_to(outside)
+    assert pair.complete().edited == ("./media",)
+    assert contents(pair.follower)["out"] == f"-> {outside}"
+    (pair.source / "out").unlink()
+    write(pair.source, {"out/uploads/secret": "other", "out/a.yaml": "other"})
+    pair.complete()
+    shutil.rmtree(pair.source / "data")
+    (pair.source / "data").symlink_to(outside)
+    assert "symbolic link" in pair.copy().problem
+    assert contents(outside) == {"uploads/secret": "x"}
+    assert contents(pair.follower / "data") == {"uploads/a": "1"}
+
+
+def test_the_daemon_takes_no_file_and_hides_the_database(pair):
+    write(pair.source, {"postgres/base": "x", "a": "1"})
+    with pair.daemon(_mounted(pair.source, ())) as url:
+        subprocess.run(("rsync", "-a", f"{url}/0/", pair.follower), check=True)
+        sent = subprocess.run(("rsync", pair.follower / "a", f"{url}/0/b"), check=False, capture_output=True)
+    assert b"read only" in sent.stderr
+    assert contents(pair.follower) == {"a": "1"}
+
+
+@pytest.mark.parametrize("is_missing", [False, True])
+def test_an_emptied_place_empties_nothing(pair, is_missing):
+    write(pair.source, {"a": "1", "data/uploads/b/c": "1"})
+    pair.complete()
+    shutil.rmtree(pair.source / ("data" if is_missing else "data/uploads/b"))
+    assert pair.complete().emptied == ("./data/uploads",)
+    assert contents(pair.follower) == {"a": "1", "data/uploads/b/c": "1"}
+
+
+def test_edits_stay_and_are_named_until_they_are_deleted(pair):
+    write(pair.source, {".env": "1", "gone": "1", "both": "1"}, age=DAY)
+    pair.complete()
+    write(pair.follower, {".env": "mine", "gone": "mine", "new/a": "mine", "both": "2"}, age=60)
+    write(pair.source, {".env": "2", "both": "2", "new": "2"})
+    (pair.source / "gone").unlink()
+    assert sorted(pair.complete().edited) == ["./.env", "./gone", "./new/a"]
+    assert contents(pair.follower) == {".env": "mine", "gone": "mine", "new/a": "mine", "both": "2"}
+    for name in (".env", "gone", "new/a"):
+        (pair.follower / name).unlink()
+    assert pair.complete().edited == ()
+    assert contents(pair.follower) == contents(pair.source)
+
+
+def test_haops_lines_stay_this_machines_and_are_no_edit(pair):
+    file, newer = pair.follower / "compose.yaml", OWN_LINES.replace("second", "upgraded")
+    write(pair.source, {"compose.yaml": "a: 1\n" + THEIR_LINES})
+    pair.complete()
+    assert file.read_text() == "a: 1\n" + OWN_LINES
+    file.write_text("a: 1\n" + newer)
+    before = file.stat().st_ctime_ns
+    assert (pair.complete().edited, file.stat().st_ctime_ns, pair.kept()) == ((), before, [])
+    write(pair.source, {"compose.yaml": "a: 2"})  # a deployment has dropped the lines there
+    assert (pair.complete().edited, file.read_text()) == ((), "a: 2\n" + newer)
+    file.write_text("a: mine\n" + newer)
+    assert (pair.complete().edited, file.read_text()) == (("./compose.yaml",), "a: mine\n" + newer)
+
+
+def test_the_first_round_over_a_manual_copy_loses_nothing(pair):
+    write(pair.source, {"stale": "new", "edited": "old", "same": "1", "compose.yaml": "a: 1\n" + THEIR_LINES}, age=DAY)
+    write(pair.follower, {"stale": "old"}, age=2 * DAY)
+    write(pair.follower, {"edited": "new", "same": "1", "compose.yaml": "a: 1\n" + OWN_LINES})
+    assert pair.complete().edited == ("./edited",)
+    assert (contents(pair.follower)["stale"], pair.kept("set-aside")) == ("new", [("stale", "old")])
+
+
+def test_what_only_the_returning_machine_had_is_kept(pair):
+    old, new = pair.follower / "data/uploads", pair.source / "data/uploads"
+    write(old, {"deleted": "shared", "changed": "shared"})
+    write(pair.follower, {".env": "first"})
+    inherited = Inherited(term=0, until=time.time(), edited=("./.env",))
+    time.sleep(0.05)  # the kernel's times of files are coarse
+    write(old, {"last upload": "only here", "index": "only here"})
+    write(new, {"changed": "later", "index": "shared"}, age=60)
+    write(pair.source, {".env": "second"}, age=-60)
+    state = pair.complete(served_term=0, inherited=inherited)
+    assert state.edited == ("./.env", "./data/uploads/last upload")
+    assert contents(old) == {"changed": "later", "index": "shared", "last upload": "only here"}
+    pair.store.expire(time.time() + 365 * DAY)
+    assert pair.kept("set-aside") == [("data/uploads/index", "only here")]
+
+
+def test_files_of_a_killed_round_are_no_edits(pair, monkeypatch):
+    write(pair.source, {"a": "1"}, age=DAY)
+    pair.complete()
+    write(pair.source, {"a": "22", "b": "22"})
+    with monkeypatch.context() as patch:
+        patch.setattr(Update, "_finish", lambda *_: None)
+        patch.setattr(rsync.Client, "unstage", lambda *_: sys.exit())
+        with pytest.raises(SystemExit):
+            pair.copy()
+    write(pair.follower, {".haop-partial/.c.123456": "half"})
+    write(pair.source, {"a": "333", "b": "333"})
+    assert pair.complete().edited == ()
+    assert contents(pair.follower) == contents(pair.source)
+
+
+def test_a_large_file_that_changes_all_the_time_is_kept_once_a_day(pair, monkeypatch):
+    monkeypatch.setattr("haop.follow.application.store._today", lambda: 1)
+    for letter in "abc":
+        write(pair.source, {"log": letter * 10 * 2**20})
+        pair.complete()
+    assert [text[0] for _, text in pair.kept()] == ["a"]
+
+
+def test_a_file_without_room_does_not_keep_the_others_out(pair):
+    subprocess.run(("mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", pair.follower), check=True)
+    try:
+        write(pair.source, {"dump": "x" * 7 * 2**19, "upload": "1"})
+        state = pair.copy()
+        assert (state.obstacle, state.copied_at, contents(pair.follower)) == (Obstacle.DISK, None, {"upload": "1"})
+    finally:
+        subprocess.run(("umount", pair.follower), check=True)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_files_folders_and_links_replace_each_other(pair, seed):
+    choose, versions = random.Random(seed), set()
+    write(pair.source, {"rest": ""})
+    for step in range(6):
+        for _ in range(8):
+            path = pair.source
+            for name in choose.choices(("a", "b", "c.yml"), k=choose.randint(1, 3)):
+                path.mkdir(exist_ok=True)
+                if (path := path / name).is_symlink() or path.is_file():
+                    path.unlink()
+            shutil.rmtree(path, ignore_errors=True)
+            match choose.choice(("file", "file", "link", "folder", "nothing")):
+                case "file":
+                    path.write_text(str(step))
+                case "link":
+                    path.symlink_to(choose.choice(("a", "..", "../b")))
+                case "folder":
+                    path.mkdir()
+        assert pair.complete().edited == ()
+        assert contents(pair.follower) == contents(pair.source)
+        versions |= contents(pair.source).items()
+    assert versions == {*pair.kept(), *contents(pair.follower).items()}
