@@ -22,7 +22,7 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
-from haop.project import replacement
+from haop.project import planned_work, replacement
 from haop.project.replacement import Replacement, Task
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 _MAX_ARCHIVE_DELAY = timedelta(minutes=2)
 _MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has at least one a day
 _MAX_OFFSITE_DELAY = timedelta(minutes=15)
+_CATCHING_UP = timedelta(hours=6)  # for the first backup and its upload, on a machine that takes the writes again
 _SECOND_WRITER_WINDOW = timedelta(days=1)  # how long a second writer is reported after its last write
 _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
 
@@ -141,6 +142,8 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
             hint="haop logs",
         )
         raise  # the other findings of backups are unknown, not over
+    if planned_work.was_promoted_within(cluster.project, _CATCHING_UP):  # the times are those of its last turn
+        found = replace(found, newest=None, offsite_synced_at=None)
     yield from assess(
         found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times), service=name
     )

@@ -1,5 +1,7 @@
 """Hooks of drills: `haop up` cleans up after an interrupted drill, and `haop status` reports an overdue one."""
 
+from datetime import timedelta
+
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.drills import queries
@@ -10,7 +12,7 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
-from haop.project import intent
+from haop.project import intent, planned_work
 from haop.system.clock import SYSTEM_CLOCK
 
 
@@ -23,6 +25,8 @@ class DrillsFeature(Feature):
         every = cluster.project.spec.drill_every_seconds
         last = cluster.project.last_drill_at() if every else None
         if not every or (last and (SYSTEM_CLOCK.now() - last).total_seconds() <= every):
+            return ()
+        if planned_work.was_promoted_within(cluster.project, timedelta(seconds=every)):
             return ()
         ago = f"the last one was {elapsed(last, SYSTEM_CLOCK.now())} ago" if last else "there was none yet"
         production = cluster.project.spec.environment == "production"

@@ -18,7 +18,7 @@ from haop.model import settings as session
 from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.postgres.connection import Login
-from haop.project import copied_files, relation
+from haop.project import copied_files, planned_work, relation
 from haop.project.copied_files import CopiedFiles, FilesReport
 from haop.project.record_file import converted
 from haop.project.relation import BOOT_SECONDS, Contact, Relation, Report, Stage
@@ -114,6 +114,7 @@ class Exchange:
             cloned=node.cloned if node else None,
             configuration=stored.digest(self._settings()["files"]),
             known_configuration=stored.digest(stored.read(self._records, relation.THEIRS)),
+            work=planned_work.noted(self._records),
             divergence=own.divergence,
             proved_at=own.proved_at,
             files=self._files_report(own),

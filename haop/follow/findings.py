@@ -16,6 +16,7 @@ from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
 from haop.postgres.observe import forks
 from haop.project.copied_files import CopiedFiles
+from haop.project.planned_work import NODES_STOPPED, STACK_STOPPED
 from haop.project.relation import SILENT_SECONDS, Contact, Position, Relation, Report, Stage
 
 ACCEPT_LOSS = "haop promote --accept-loss"
@@ -164,7 +165,22 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
         yield Finding(code="versions-differ", severity=Severity.INFO, message=message, hint=there + again)
 
 
+def _stopped(own: Relation, work: str) -> Finding:
+    hint: str
+    if work == STACK_STOPPED:
+        why, hint = "with the application's stack", "start the stack there: docker compose up --detach"
+    elif work == NODES_STOPPED:
+        why, hint = "on purpose", Hint("start it there: haop up", "up")
+    else:
+        why, hint = f"by haop {work}", "wait for that command; see the state there: haop status"
+    message = f"{own.peer} answers, but its database was stopped {why}"
+    return Finding(code="source-stopped", severity=Severity.WARNING, message=message, hint=hint)
+
+
 def _no_primary(own: Relation, source: Report) -> Iterator[Finding]:
+    if source.work and source.stage.claims_writes:
+        yield _stopped(own, source.work)
+        return
     message = f"{own.peer} has no primary"
     hint: str = Hint(f"repair it there: haop up; if that fails, here: {ACCEPT_LOSS}", "up")
     if source.stage is Stage.YIELDED:

@@ -12,7 +12,7 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
-from haop.follow import channel, configuration, divergence
+from haop.follow import announcement, channel, configuration, divergence
 from haop.follow.application import stopping
 from haop.follow.application.lease import Lease
 from haop.follow.follower import stop_resting
@@ -52,8 +52,10 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
                 with suppress(OSError):
                     configuration.note_agreement(project)
             lease.tend(own.stage)
+            announcement.renew(project)
             if own.stage.has_one_node != project.spec.follows:
                 _LOG.info("the cluster has another role: the guard restarts")
+                announcement.of_new_role(project, own)
                 until.set()
             with suppress(TimeoutError):
                 _serve(cluster, lease, listener.accept()[0])

@@ -19,7 +19,7 @@ from haop.guard.problems import Problems, describe_error, is_expected
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.text import elapsed
-from haop.project import guard_hold, intent, losses
+from haop.project import guard_hold, intent, losses, planned_work
 from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)
@@ -156,7 +156,8 @@ class Actions:
     def finish_rejoin(self, name: str, seconds: float) -> None:
         """The node streams again: drop the replication slots from its time as primary."""
         detail = self._operations.finish_rejoin(name, SYSTEM_CLOCK.now() - timedelta(seconds=seconds))
-        self._record("guard repaired", "done", name, detail, time.monotonic() - seconds)
+        if planned_work.running_command(self._cluster.project) != planned_work.PROMOTE:  # that has its own message
+            self._record("guard repaired", "done", name, detail, time.monotonic() - seconds)
 
     def clean_up(self, primary: str) -> None:
         """Clean up after a promotion, including one whose guard was killed."""

@@ -7,7 +7,7 @@ The guard learns from Docker's events that the endpoint's service is asked to st
 import logging
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from itertools import repeat
 from pathlib import Path, PurePosixPath
@@ -15,9 +15,11 @@ from pathlib import Path, PurePosixPath
 from haop.cluster import Cluster, adopted_volume
 from haop.cluster.feature import features
 from haop.endpoint.config import PrimaryEndpoint
+from haop.engines.base import ignore_event
 from haop.errors import HaopError, Refused
 from haop.guard.failed_services import backups_await_up, has_its_role
 from haop.model.config.sections import layout
+from haop.model.config.sidecar import LINK
 from haop.model.service import Request, State
 from haop.operations import down
 from haop.postgres import control, replication
@@ -99,6 +101,8 @@ def _runs_since(cluster: Cluster, at: datetime) -> bool:
 def _stop(cluster: Cluster, at: datetime) -> str | None:
     """Stop the sidecars, the primary, and the standbys once they have its WAL.
 
+    The link goes on: it serves the copy of the files, and without it the follower would take this machine for lost.
+
     Returns:
         The result, as a sentence; None if the endpoint has been started again since it was asked to stop.
     """
@@ -120,9 +124,11 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
         for name in down.stop_order(cluster, nodes):
             if name in nodes and primary and name != primary and status.streams(name):
                 complete |= {name} if _has_all_wal(cluster, name, primary) else set()
-            if name in nodes:
+            if name == primary:
+                _stop_primary(cluster, name)
+            elif name in nodes:
                 cluster.engine.stop(name)
-            elif name not in spec.application.sidecars:
+            elif name not in {LINK, *spec.application.sidecars}:
                 cluster.runtime.stop(name)
         state_file.replace(_record(project), " ".join([at.isoformat(), *complete]))
         outcome.detail = "the nodes have stopped; the volume is at rest, and has every commit"
@@ -132,6 +138,15 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
             advice = "A copy of this volume may lack commits. For a complete one: haop up, then stop the stack again."
             cluster.runtime.containers(name).files.ensure(name, _note(cluster), f"{why}\n{advice}\n")
         return outcome.detail
+
+
+def _stop_primary(cluster: Cluster, name: str) -> None:
+    """Its shutdown must not wait for a follower. The services of the other features have stopped already."""
+    with ExitStack() as hooks:
+        for feature in features(of_follower=True):
+            hook = feature.around_planned_stop(cluster, ignore_event, force=True, cancellable=False)
+            hooks.enter_context(hook)("stopping", name)
+        cluster.engine.stop(name)
 
 
 def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:

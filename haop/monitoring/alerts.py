@@ -118,6 +118,7 @@ ALERTS = (
     FAILOVER,
     Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer"),
     SOURCE_LOST,
+    Alert("HaopSourceStopped", "warning", 2 * _MINUTE, "The database was stopped, and has not been started again"),
     Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over"),
     Alert("HaopFollowerBehind", "warning", 2 * _MINUTE, "The second machine does not have the latest commits"),
     Alert("HaopFollowerFilesOld", "warning", 2 * _MINUTE, "The second machine does not have the latest files"),

@@ -50,8 +50,22 @@ class _Guard:
 
     def __init__(self, can_alert: Callable[[], bool]) -> None:
         self._can_alert = can_alert  # the guard sends the heartbeat
+        self._answered_at = time.time()
 
     def observation(self) -> Observation:
+        while True:
+            try:
+                seen = self._ask()
+            except ConnectionFailed:
+                is_overdue = time.time() - self._answered_at > planned_stop.LONGEST_SECONDS
+                if is_overdue or not planned_stop.is_restarting(_SOCKET.parent, self._answered_at):
+                    raise
+                time.sleep(1)
+            else:
+                self._answered_at = time.time()
+                return seen
+
+    def _ask(self) -> Observation:
         while planned_stop.is_active(_SOCKET.parent):
             time.sleep(1)
         try:

@@ -12,6 +12,7 @@ from haop.model.text import elapsed, one_line, shortened
 from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, SOURCE_LOST, TEST, Alert, alert_of
 from haop.monitoring.observation import Observation
 from haop.project import Event
+from haop.project.planned_work import PROMOTE
 from haop.project.relation import PROMOTED_ALONE
 
 TEST_ACTION = "notify test"
@@ -79,11 +80,16 @@ _EVENTS = {
     ("guard kill intruder", "done"): _Text(
         "a server ran on the fenced data of {node}", "warning", "find what started it: haop events", may_lose=True
     ),
-    ("promote", "done"): _Text(
+    (PROMOTE, "done"): _Text(
         "this machine has taken the writes over",
         "warning",
-        "run the application here; then: haop status",
+        "point your DNS name at this machine, and start the application here if haop promote does not",
         may_lose=True,
+    ),
+    ("guard handed over", "done"): _Text(
+        "this machine has handed the writes over, and is the follower",
+        "info",
+        "stop the application here, if it still runs",
     ),
     (TEST_ACTION, "done"): _Text(
         "a test", "info", f"{_NOTHING}: alerts reach this address", TEST.name, needs_nothing=True
@@ -112,10 +118,15 @@ def of_event(cluster: str, event: Event, seen: Observation) -> Message:
         "Lost": event.loss or _loss(seen, unknown if text.may_lose else None),
         "Do": writes.remedy if writes.remedy and text.needs_nothing else text.remedy,
     }
+    kind = text.kind
+    if writes.remedy and kind == "success":
+        kind = "warning"
+    elif (event.action, event.loss) == (PROMOTE, "nothing"):
+        kind = "info"
     return Message(
         id=event_id(event),
         alert=text.alert or event.action,
-        kind="warning" if writes.remedy and text.kind == "success" else text.kind,
+        kind=kind,
         title=f"{cluster}: {title}",
         body=_body(cluster, seen, event.node, event.at, lines),
     )
@@ -177,6 +188,7 @@ def writes_of(seen: Observation) -> Writes:
         "two-primaries": "go to more than one node: stop the application",
         "superseded": "go to the other machine; here they fail",
         "source-no-primary": "fail: there is no primary",
+        "source-stopped": f"fail: the database on {seen.source} is stopped",
         "source-silent": f"unknown: {seen.source} does not answer",
         "no-primary": "fail: there is no primary",
     }

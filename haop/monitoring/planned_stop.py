@@ -1,6 +1,7 @@
 """Tells the notifier's container that a command has stopped the guard on purpose, as an upgrade does.
 
 The command holds a lock on a file beside the guard's socket. If it is killed, the lock ends, and the alert is sent.
+A guard that may have to restart, as in a hand-over, keeps touching another file there.
 """
 
 import fcntl
@@ -10,7 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 
 _FILE = "planned-stop"
-_LONGEST_SECONDS = 600  # a command that hangs is an outage, too
+LONGEST_SECONDS = 600  # a command that hangs is an outage, too
+_RESTART_FILE = "restart"
+_EXIT_SECONDS, _RESTART_SECONDS = 20.0, 180.0  # after the last announcement, on a loaded machine
 
 _held: dict[Path, int] = {}
 
@@ -30,10 +33,23 @@ def end(folder: Path) -> None:
         os.close(_held.pop(folder))
 
 
+def announce_restart(folder: Path) -> None:
+    with suppress(OSError):  # there is no notifier, or it sends its alert
+        (folder / _RESTART_FILE).touch()
+
+
+def is_restarting(folder: Path, answered_at: float) -> bool:
+    """Whether a silent guard has announced that. One that has still answered well afterwards has failed."""
+    with suppress(OSError):
+        announced_at = (folder / _RESTART_FILE).stat().st_mtime
+        return answered_at < announced_at + _EXIT_SECONDS and abs(time.time() - announced_at) < _RESTART_SECONDS
+    return False
+
+
 def is_active(folder: Path) -> bool:
     with suppress(OSError), (folder / _FILE).open("rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except BlockingIOError:
-            return time.time() - os.fstat(file.fileno()).st_mtime < _LONGEST_SECONDS
+            return time.time() - os.fstat(file.fileno()).st_mtime < LONGEST_SECONDS
     return False

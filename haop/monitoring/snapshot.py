@@ -27,7 +27,8 @@ from haop.model.server import Server
 from haop.model.service import DiskFacts, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.model.text import one_line
-from haop.monitoring import messages, tracker
+from haop.monitoring import expected, messages, tracker
+from haop.monitoring.expected import NOTHING, Expected
 from haop.monitoring.observation import Observation
 from haop.operations import status
 from haop.operations.status import Assessment
@@ -36,7 +37,7 @@ from haop.postgres import examine, observe, stats
 from haop.postgres.connection import BoundedConnection, Unanswered, opened, statement_failure
 from haop.postgres.stats import ServerStats
 from haop.project import Event, guard_hold, relation
-from haop.project.relation import Contact
+from haop.project.relation import Contact, Stage
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS = 2.0
@@ -48,6 +49,7 @@ _FAILOVERS = {"failover", "guard failover"}  # actions of the audit trail
 # The persistent connections of the sampler hide these.
 _REFUSALS = {"connections-full", "refuses-haop", "port-blocked"}
 _SECOND_WRITERS = {"fence-broken", "two-primaries"}
+_OF_SOURCE = {"source-no-primary", "source-silent", "source-stopped"}
 _COLLATION = "collation-changed"
 
 Topology: TypeAlias = frozenset[tuple[str, str]]  # the nodes that answer, with their roles
@@ -99,6 +101,7 @@ class SlowMetrics:
     certificates: Mapping[str, datetime]  # the expiry time per server
     pools: tuple[Mapping[str, str], ...]  # see `pooler.pools`
     drill: Mapping[str, float]  # the measurements of the last drill
+    expected: Expected = NOTHING  # during the refresh
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,12 +117,25 @@ class Snapshot:
     slow: SlowMetrics | None  # None before the first refresh, or if stale
     contact: Contact | None = None  # with the other machine
     has_yielded: bool = False  # the other machine takes the writes, so the nodes are fenced on purpose
+    expected: Expected = NOTHING
     is_overdue: bool  # refreshes have failed or hung for minutes
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """Those of `haop status`, and the hazards."""
-        return (*self._status_findings, *(slow.hazards if (slow := self._current_slow) else ()))
+        """Those of `haop status`, and the hazards; without those of planned work."""
+        found = (*self._status_findings, *(slow.hazards if (slow := self._current_slow) else ()))
+        return self._expected.others(found)
+
+    @property
+    def _expected(self) -> Expected:
+        """Findings from the time of the work outlast it until the next refresh."""
+        return self.expected | slow.expected if (slow := self._current_slow) else self.expected
+
+    @property
+    def _source(self) -> str | None:
+        """The other machine, if it takes the writes. The guard of a former source has the whole spec at first."""
+        contact = self.contact
+        return contact.peer if contact and (self.spec.follows or contact.own.stage is Stage.FOLLOWER) else None
 
     @property
     def _status_findings(self) -> tuple[Finding, ...]:
@@ -137,6 +153,8 @@ class Snapshot:
         replaced = [each for each in assess(self.spec, cached.status) if each.code not in _REFUSALS]
         if self.status.blocked:
             replaced += [each for each in cached.findings if each.code == "port-blocked"]
+        if _hears_primary(self.contact):  # on a loaded machine a refresh takes longer than the delay of their alert
+            replaced += [each for each in cached.findings if each.code in _OF_SOURCE]
         findings += tuple(each for each in cached.findings if each not in replaced)
         return tuple(dict.fromkeys(inhibition.apply(findings)))
 
@@ -154,7 +172,7 @@ class Snapshot:
         has_gap = not slow or any(
             finding.code == NOT_EXAMINED for finding in (*slow.assessment.findings, *slow.hazards)
         )
-        return (self.status.primary is not None or self.spec.follows) and not has_gap
+        return (self.status.primary is not None or self.spec.follows) and not has_gap and self._expected == NOTHING
 
     @property
     def failovers(self) -> list[Event]:
@@ -172,7 +190,7 @@ class Snapshot:
             primary=primary.name if primary else None,
             commits_wait=bool(primary and commits_wait(self.spec, primary.server)),
             complete=self.is_complete,
-            source=self.contact.peer if self.contact and self.spec.follows else None,
+            source=self._source,
         )
 
     @property
@@ -185,12 +203,18 @@ def _topology(observed: ClusterStatus) -> Topology:
     return frozenset((node.name, node.server.role) for node in observed.reachable)
 
 
+def _hears_primary(contact: Contact | None) -> bool:
+    theirs = contact.theirs if contact and not contact.is_silent else None
+    return bool(theirs and theirs.stage is Stage.SOURCE and theirs.position)
+
+
 def _standing(contact: Contact | None) -> tuple[object, ...]:
     """What the findings about the other machine depend on."""
     if not (contact and contact.theirs):
         return ()
     servers = (each.position and each.position.is_streaming for each in (contact.own, contact.theirs))
-    return contact.is_silent, contact.own.stage, contact.theirs.stage, contact.theirs.configuration, *servers
+    theirs = contact.theirs
+    return contact.is_silent, contact.own.stage, theirs.stage, theirs.work, theirs.configuration, *servers
 
 
 class Sampler:
@@ -207,6 +231,9 @@ class Sampler:
         self._refresh_started_at = -_REFRESH_SECONDS
         self._refreshed_at = time.monotonic()  # the last completed refresh
         self._awaited_since: float | None = None  # the first attempt after it
+        self._standing: tuple[object, ...] = ()  # at the last snapshot
+        self._work_began_at: float | None = None
+        self._expected_in_refresh = NOTHING
         self._snapshot_lock, self._refresh_lock = threading.Lock(), threading.Lock()
 
     def snapshot(self) -> Snapshot:
@@ -221,8 +248,10 @@ class Sampler:
             project = self._cluster.project
             contact = relation.contact(project.records) if project.spec.has_link else None
             stage = relation.stage_of(project.records) if project.spec.has_link else None
-            if self._slow and _standing(contact) != _standing(self._slow.assessment.contact):
-                self._is_outdated = True
+            planned = self._expected()
+            self._expected_in_refresh |= planned
+            if (standing := (planned, *_standing(contact))) != self._standing:
+                self._standing, self._is_outdated = standing, True
             if self._refresh_is_due(topology := _topology(observed)):
                 self._is_outdated, self._awaited_since = False, self._awaited_since or time.monotonic()
                 # It may hang, as on a network disk.
@@ -237,8 +266,15 @@ class Sampler:
                 slow=self._slow,
                 contact=contact,
                 has_yielded=bool(stage and not stage.claims_writes and not project.spec.follows),
+                expected=planned,
                 is_overdue=is_overdue,
             )
+
+    def _expected(self) -> Expected:
+        found, now = expected.of(self._cluster.project), time.monotonic()
+        began_at = self._work_began_at or now
+        self._work_began_at = None if found == NOTHING else began_at
+        return found.after(now - began_at)
 
     def events_after(self, known: str | None) -> Sequence[Event]:
         """At least the events that were recorded after the one with that id; oldest first."""
@@ -320,7 +356,7 @@ class Sampler:
     def refresh_slow_metrics(self, topology: Topology | None = None) -> None:
         """Refresh the slow metrics for the next snapshot."""
         with self._refresh_lock:
-            self._refresh_started_at = time.monotonic()
+            self._refresh_started_at, self._expected_in_refresh = time.monotonic(), self._expected()
             try:
                 found = self.assessment()
             except (HaopError, OSError):  # Docker may be restarting: keep the previous values
@@ -340,6 +376,7 @@ class Sampler:
                 backups=backups,
                 pools=pooler.pools(self._cluster),
                 drill=_drill(self._cluster),
+                expected=self._expected_in_refresh,
                 disks=disks,
                 certificates={name: expiry for name, expiry in expiries.items() if isinstance(expiry, datetime)},
             )

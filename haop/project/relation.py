@@ -113,6 +113,7 @@ class Report:
     cloned: tuple[int, int] | None = None  # bytes that a source has sent of a base backup, and their estimated total
     configuration: str = ""  # a digest of its haop.toml and .env
     known_configuration: str = ""  # that of the other machine's, as it has received them
+    work: str | None = None  # see planned_work.py
     divergence: Divergence | None = None
     proved_at: float | None = None
     files: FilesReport | None = None  # of a follower that copies the application's files

@@ -1,0 +1,39 @@
+"""The guard announces planned work to the link and to the notifier, which cannot see the locks of commands."""
+
+from haop.guard import application_stack
+from haop.monitoring import expected, planned_stop
+from haop.monitoring.config import SOCKET
+from haop.project import Project, guard_hold, planned_work, relation
+from haop.project.audit import record
+from haop.project.planned_work import NODES_STOPPED, PROMOTE, STACK_STOPPED
+from haop.project.relation import Relation, Stage
+
+_RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}
+
+
+def renew(project: Project) -> None:
+    records = project.records
+    if work := _work(project):
+        planned_work.note(records, work)
+    elif planned_work.noted(records) not in {None, PROMOTE}:  # after a promotion the other machine needs a moment
+        contact = relation.contact(records)
+        if contact and contact.own.position:
+            planned_work.note(records, None)
+    if planned_work.running_command(project) in _RESTART_THE_GUARD or expected.of(project).rebuilding:
+        planned_stop.announce_restart((records / SOCKET).parent)
+
+
+def of_new_role(project: Project, own: Relation) -> None:
+    """Record the former source's message, unless `haop follow` has made it the follower."""
+    if own.stage is Stage.FOLLOWER and not own.divergence and planned_work.running_command(project) != "follow":
+        record(project, "guard handed over", f"haop promote was run on {own.peer}, which has every commit")
+
+
+def _work(project: Project) -> str | None:
+    if planned_work.running_command(project) == PROMOTE:
+        return PROMOTE
+    if application_stack.stopped_at(project):
+        return STACK_STOPPED
+    if command := guard_hold.command(project):
+        return command.partition(" ")[0]
+    return NODES_STOPPED if guard_hold.down_since(project) else None

@@ -1,0 +1,77 @@
+"""The findings that planned work causes in a cluster with a second machine. They raise no alert while it goes on.
+
+`haop status` shows them nevertheless. If the work fails, or takes too long, they raise their alerts.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from haop import catalogue
+from haop.model.finding import Finding
+from haop.project import Project, guard_hold, planned_work, relation
+from haop.project.planned_work import PROMOTE, STACK_STOPPED
+from haop.project.relation import Stage
+
+_OUTAGE_SECONDS, _REBUILDING_SECONDS = 180.0, 6 * 3600.0
+_RESTARTS = {STACK_STOPPED, "up", "restart"}
+_NO_PRIMARY = {"no-primary", "source-no-primary", "source-stopped"}
+_NEVER_PLANNED = {
+    "commits-lost",
+    "disk-full",
+    "disk-short",
+    "disk-unwritable",
+    "fence-broken",
+    "follower-silent",
+    "source-silent",
+    "superseded",
+    "two-primaries",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Expected:
+    outage: bool = False  # writes fail
+    rebuilding: bool = False  # the standbys, the backups and the other services have yet to take their new roles
+
+    def __or__(self, other: "Expected") -> "Expected":
+        return Expected(outage=self.outage or other.outage, rebuilding=self.rebuilding or other.rebuilding)
+
+    def after(self, seconds: float) -> "Expected":
+        """What is left when the work has lasted so long: a command may hang, or be suspended."""
+        return Expected(
+            outage=self.outage and seconds < _OUTAGE_SECONDS,
+            rebuilding=self.rebuilding and seconds < _REBUILDING_SECONDS,
+        )
+
+    def others(self, findings: Iterable[Finding]) -> tuple[Finding, ...]:
+        return tuple(each for each in findings if not self._includes(each))
+
+    def _includes(self, finding: Finding) -> bool:
+        if finding.code in _NEVER_PLANNED:
+            return False
+        entry = catalogue.find(finding.code)
+        if finding.code in _NO_PRIMARY or (entry and entry.stops_writes):
+            return self.outage
+        return self.rebuilding
+
+
+NOTHING = Expected()
+_HAND_OVER = Expected(outage=True, rebuilding=True)
+
+
+def of(project: Project) -> Expected:
+    """What is expected at this moment. A `haop promote` that has changed no role yet may be waiting at its question."""
+    if not (project.spec.has_link and (stage := relation.stage_of(project.records))):
+        return NOTHING
+    contact = relation.contact(project.records)
+    theirs = contact.theirs if contact and not contact.is_silent else None
+    if planned_work.running_command(project) == PROMOTE:
+        if stage is Stage.SOURCE:
+            return Expected(outage=guard_hold.command(project) is not None, rebuilding=True)
+        if stage is Stage.PROMOTING or (theirs and theirs.stage is Stage.YIELDED):
+            return _HAND_OVER
+    if stage in {Stage.YIELDED, Stage.FOLLOWER} and theirs and theirs.work == PROMOTE:
+        return _HAND_OVER
+    if stage.has_one_node != project.spec.follows:  # this guard is about to restart in the other role
+        return _HAND_OVER
+    return Expected(outage=stage is Stage.SOURCE and planned_work.noted(project.records) in _RESTARTS)

@@ -1,0 +1,50 @@
+"""What an operator is doing to a cluster that has a second machine, so that neither machine takes it for a failure.
+
+The guard keeps renewing a note in the link's folder, and the link reports it. A note that is not renewed expires.
+"""
+
+import time
+from contextlib import suppress
+from datetime import timedelta
+from pathlib import Path
+
+from haop.project import Project, locks, relation
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
+
+# Any other note is the name of a command that stops or starts the primary.
+PROMOTE, STACK_STOPPED, NODES_STOPPED = "promote", "stack stopped", "nodes stopped"
+_FILE = f"{relation.FOLDER}/planned-work"
+_VALID_SECONDS = 45.0  # for a restart of the guard, or for the start of the primary after that of its container
+
+
+def note(records: Path, work: str | None) -> None:
+    with suppress(OSError):  # then the work raises alerts
+        if work:
+            state_file.replace(records / _FILE, work, durable=False)
+        else:
+            (records / _FILE).unlink(missing_ok=True)
+
+
+def noted(records: Path) -> str | None:
+    with suppress(OSError, ValueError):
+        if abs(time.time() - (records / _FILE).stat().st_mtime) < _VALID_SECONDS:
+            return (records / _FILE).read_text(encoding="utf-8")
+    return None
+
+
+def running_command(project: Project) -> str | None:
+    record = locks.command(project)
+    return record.get("command") if record else None
+
+
+def was_promoted_within(project: Project, span: timedelta) -> bool:
+    """Before that, backups and drills were the other machine's work."""
+    if project.spec.has_link:
+        now = SYSTEM_CLOCK.now()
+        for event in project.newest_events():
+            if now - event.at > span:
+                break
+            if (event.action, event.outcome) == (PROMOTE, "done"):
+                return True
+    return False
