@@ -19,13 +19,15 @@ _SECONDS = 600.0  # an image may have to be pulled or built
 _UNIQUE = ("ports", "container_name", "mac_address", "depends_on", "links", "post_start", "pre_stop")
 
 
-def configuration(project: ComposeProject, *services: str) -> dict[str, Any]:
+def configuration(
+    project: ComposeProject, *services: str, variables: Mapping[str, str] | None = None
+) -> dict[str, Any]:
     """The merged configuration of all Compose files, or that of some services.
 
     Raises:
         CommandFailed: Compose cannot read the files, or they have no such service.
     """
-    found: dict[str, Any] = json.loads(_compose(project, "config", "--format", "json", *services))
+    found: dict[str, Any] = json.loads(_compose(project, "config", "--format", "json", *services, variables=variables))
     return found
 
 
@@ -97,13 +99,14 @@ def temporary(path: Path, text: str) -> Iterator[None]:
         path.unlink(missing_ok=True)
 
 
-def _compose(project: ComposeProject, *arguments: str) -> str:
+def _compose(project: ComposeProject, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
     options = [*(["--project-name", project.name] if project.name else []), "--project-directory", project.folder]
     options += [reference for file in project.env_files for reference in ("--env-file", file)]
     options += [reference for file in existing_files(project) or project.files for reference in ("--file", file)]
     argv = ("docker", "compose", *options, *arguments)
+    environment = {**os.environ, "PWD": project.folder, **(variables or {})}  # a file may mount ${PWD}/data
     try:
-        return run(argv, environment=os.environ, cwd=Path(project.folder), timeout=_SECONDS).stdout
+        return run(argv, environment=environment, cwd=Path(project.folder), timeout=_SECONDS).stdout
     except CommandFailed as error:
         if reason := reason_without_values(error.output):
             raise CommandFailed(reason, hint=f"see the value, in {project.folder}: docker compose config") from None

@@ -21,7 +21,8 @@ class Copy:
     original: Override
     record: Record
     declared_image: str | None
-    other_volumes: tuple[str, ...]  # and the folders that its services may write to
+    other_volumes: tuple[str, ...] = ()  # and the folders that its services may write to
+    has_files: bool = False  # else they arrive later, and get the lines then
 
     @property
     def lines(self) -> Override:
@@ -35,12 +36,14 @@ class Copy:
     def write(self, root: Path, spec: ClusterSpec) -> None:
         """Write the record, and the lines for that cluster. Safe to repeat."""
         text = override_text.for_cluster(self.lines.text, spec, image.for_lines(spec, self.declared_image))
-        lines = replace(self.lines, text=text)
+        lines = override.naming(
+            replace(self.lines, text=override_text.with_project(text, self.lines.project.name)), root
+        )
         if override.is_written(lines):
             override.put(lines, lines.text)
-        else:
+        elif self.has_files:
             override.append(lines)
-        replace(self.record, override=override.rewrite(lines, root)).save(root)
+        replace(self.record, override=lines).save(root)
 
 
 def plan(original: Record, folder: Path, project_folder: str) -> Copy:
@@ -54,15 +57,20 @@ def plan(original: Record, folder: Path, project_folder: str) -> Copy:
     lines = with_paths_in(folder, there, project_folder)
     _require_files(lines, there)
     config = _configuration(lines, there)
-    lines = replace(lines, project=replace(lines.project, name=config["name"]))
-    volume = _volume_at(config, lines.service, original.taken.mount) or original.taken.volume
-    record = replace(original, override=lines, taken=replace(original.taken, volume=volume), is_marked=False)
-    return Copy(
-        original=there,
-        record=record,
-        declared_image=image.of_service(config["services"][lines.service]),
-        other_volumes=_other_volumes(config, lines.service),
-    )
+    volume = _volume_at(config, lines.service, original.taken.mount)
+    declared = image.of_service(config["services"][lines.service])
+    copy = expected(original, folder / project_folder, config["name"], volume, declared)
+    return replace(copy, other_volumes=_other_volumes(config, lines.service), has_files=True)
+
+
+def expected(original: Record, root: Path, name: str, volume: str | None, declared_image: str | None) -> Copy:
+    """A copy beside haop's folder `root` whose files will have this project name, data volume and image."""
+    assert original.override
+    lines = with_paths_in(root.parent, original.override, root.name)
+    lines = replace(lines, project=replace(lines.project, name=name))
+    taken = replace(original.taken, volume=volume or original.taken.volume)
+    record = replace(original, override=lines, taken=taken, is_marked=False)
+    return Copy(original=original.override, record=record, declared_image=declared_image)
 
 
 def with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:
@@ -83,12 +91,16 @@ def with_paths_in(folder: Path, there: Override, project_folder: str) -> Overrid
     return replace(there, project=project, file=here(there.file), copy=saved)
 
 
+def missing_files(lines: Override) -> list[str]:
+    """The user's files that a start needs, and that are not there."""
+    needed = (file for file in (*lines.project.files, *lines.project.env_files) if lines.copy or file != lines.file)
+    return [file for file in needed if not os.path.isfile(file)]  # noqa: PTH113 - it never raises
+
+
 def _require_files(lines: Override, there: Override) -> None:
-    for file in (*lines.project.files, *lines.project.env_files):
-        is_created_by_haop = file == lines.file and not lines.copy
-        if not is_created_by_haop and not os.path.isfile(file):  # noqa: PTH113 - it never raises
-            hint = f"copy the application's folder {there.project.folder} to this machine, and repeat the command in it"
-            raise Refused(f"the source belongs to an application, and there is no {file}", hint=hint)
+    if missing := missing_files(lines):
+        hint = f"let haop copy the application: add --files; or copy {there.project.folder} here yourself, and repeat"
+        raise Refused(f"the source belongs to an application, and there is no {missing[0]}", hint=hint)
 
 
 def _configuration(lines: Override, there: Override) -> Mapping[str, Any]:

@@ -69,7 +69,12 @@ def follow(cluster: Cluster, state: Record, progress: Progress) -> Cluster:
 
 def has_default_name(project: ComposeProject) -> bool:
     """Whether Compose has named the project after its folder."""
-    return project.name == re.sub(r"[^a-z0-9_-]", "", Path(project.folder).name.lower()).lstrip("_-")
+    return project.name == name_after(project.folder)
+
+
+def name_after(folder: str) -> str:
+    """The name that Compose gives a project in that folder; empty if it cannot make one."""
+    return re.sub(r"[^a-z0-9_-]", "", Path(folder).name.lower()).lstrip("_-")
 
 
 def relocated(text: str, old: ComposeProject, new: ComposeProject, networks: Sequence[str]) -> str:

@@ -18,11 +18,16 @@ def successor(project: Project) -> Position | None:
     return theirs.position if theirs and theirs.stage is Stage.SOURCE else None
 
 
+def has_data(cluster: Cluster) -> bool:
+    """Whether the first node has any. A new follower may have its adopted folder, but no container to look into it."""
+    return cluster.project.is_applied and cluster.engine.role_on_disk(cluster.project.spec.nodes[0].name) is not None
+
+
 def is_other_database(cluster: Cluster, system: str) -> bool:
     """Whether the first node has data with another system identifier."""
     name, data = cluster.project.spec.nodes[0].name, cluster.runtime.data
     assert data
-    content = data.read(name, control.PATH) if cluster.engine.role_on_disk(name) else None
+    content = data.read(name, control.PATH) if has_data(cluster) else None
     return content is not None and control.parse(content).system != system
 
 

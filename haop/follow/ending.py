@@ -8,6 +8,7 @@ from functools import partial
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.follow import channel
+from haop.follow.application import containers, places
 from haop.follow.config import TABLE, link_of
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.sidecar import LINK
@@ -43,6 +44,7 @@ def end(cluster: Cluster, progress: Progress) -> bool:
         with progress.step(f"tell {own.peer}"):
             is_told = not own.peer_certificate or _tell(project, own) or _has_asked(project)
         relation.update(project.records, lambda each: replace(each, peer_certificate=""))
+        containers.reconcile(cluster)
         if own.stage is Stage.SOURCE:
             up.up(cluster, progress, declarations=False)
     return is_told
@@ -72,6 +74,7 @@ def after_deletion(project: Project) -> None:
 
 def _forget(project: Project) -> None:
     config_file.save_edits(replace(project, edits=(_WITHOUT_TABLE,)))
+    places.record(project.records).write(None)
     relation.forget(project.records)
 
 

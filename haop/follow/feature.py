@@ -12,6 +12,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback
 from haop.errors import HaopError, Refused
+from haop.follow.config import link_of
 from haop.model.config.sidecar import LINK
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
@@ -55,6 +56,11 @@ class FollowFeature(Feature):
         if cluster.project.spec.has_link:
             cluster.runtime.resume(LINK)
             cluster.runtime.start(cluster.sidecar(LINK))
+        if _copies_files(cluster):
+            from haop.follow.application import recording
+
+            with tolerated("the places of the application's files were not updated", HaopError, OSError):
+                recording.refresh(cluster.project)
 
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
@@ -88,6 +94,10 @@ class FollowFeature(Feature):
             yield from findings.findings(own, relation.contact(project.records), time.time(), status.nodes[0].name)
         if own.stage is Stage.FOLLOWER and (changes := configuration.changes(project)):
             yield findings.outdated(own, changes)
+        if _copies_files(cluster) and not own.is_ended:
+            from haop.follow.application import coverage
+
+            yield from coverage.findings(project, own)
         if project.spec.follows and project.spec.application.shares_machine:
             from haop.adoption.findings import findings as of_adoption
 
@@ -135,3 +145,9 @@ def require_guard_service(cluster: Cluster) -> None:
             else Hint("set enabled and service to true under [guard]; haop up", "up")
         )
         raise Refused(f"a second machine needs the guard as a service{f', but {why}' if why else ''}", hint=hint)
+
+
+def _copies_files(cluster: Cluster) -> bool:
+    """False in the guard, which does not see the application's folders."""
+    link = link_of(cluster.project.spec)
+    return bool(link and link.files and cluster.project.uses_folder)

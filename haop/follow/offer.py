@@ -3,7 +3,7 @@
 import ipaddress
 import os
 import platform
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -14,10 +14,16 @@ from haop.cluster import Cluster
 from haop.docker import engine, images
 from haop.errors import NoPrimary, Refused
 from haop.follow import channel, stored
+from haop.follow.application import places, recording, sizes, survey
+from haop.follow.application.sizes import Size
+from haop.follow.application.survey import Survey
 from haop.follow.config import TABLE, link_of
 from haop.follow.feature import require_guard_service
+from haop.follow.images import Image
+from haop.follow.images import find as find_image
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
+from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.operations import up
 from haop.postgres import replication
@@ -41,14 +47,6 @@ _LIMIT = "SELECT current_setting('max_slot_wal_keep_size')"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Image:
-    name: str
-    id: str
-    layers: tuple[str, ...]
-    published: tuple[str, ...]  # its names in registries, with their digests
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Offer:
     """All that a follower needs of its source, but for the data."""
 
@@ -65,6 +63,8 @@ class Offer:
     follower_certificate: str
     awaits_divergence: bool  # that one was the source, and is not known to be fenced
     client: str | None  # the address from which it sees the other machine
+    container: str  # the ID of its primary's; it shows a follower on the same Docker
+    application: Survey | None
     files: Mapping[str, str] = field(repr=False)
 
 
@@ -102,19 +102,16 @@ def describe(cluster: Cluster) -> Offer:
         raise Refused("it would keep WAL without a limit while this machine is off", hint=hint)
     containers, link = cluster.runtime.containers(primary.name), link_of(project.spec)
     container = containers.inspect(primary.name) or {}
-    if not containers.has_image(container["Image"]):
+    if not (image := find_image(containers, container["Image"])):
         hint = "give its nodes the present image: haop upgrade"
         raise Refused("a build or a pull has dropped the image that its nodes run", hint=hint)
-    with engine.translate_errors("examine the image"):
-        found = containers.client.inspect_image(container["Image"])  # type: ignore[no-untyped-call]
-    layers, published = tuple(found["RootFS"]["Layers"]), tuple(found["RepoDigests"] or ())
     is_related = own and own.peer_certificate and not own.is_ended
     return Offer(
         haop=__version__,
         machine=platform.node(),
         stamp=stamp(project.root),
         architecture=engine.architecture(containers.client),
-        image=Image(name=images.name_of(container["Config"]), id=found["Id"], layers=layers, published=published),
+        image=replace(image, name=images.name_of(container["Config"])),
         system=primary.server.system_identifier,
         bytes=size,
         wal_limit=limit,
@@ -123,14 +120,34 @@ def describe(cluster: Cluster) -> Offer:
         follower_certificate=own.peer_certificate if own else "",
         awaits_divergence=bool(own and own.awaits_divergence),
         client=_client(),
+        container=container["Id"],
+        application=survey.of(project),
         files=_files(cluster),
     )
 
 
+def measure(cluster: Cluster, *, names: Sequence[str], exclude: Sequence[str]) -> dict[str, Size]:
+    """The sizes of these places of the offer. Changes nothing."""
+    project, node = cluster.project, cluster.project.spec.nodes[0].name
+    record = recording.of_source(project, survey.of(project, only_places=True), dict.fromkeys(names, False))
+    container = cluster.runtime.containers(node).inspect(node)
+    return sizes.measure(record, exclude, container["Image"] if container else node_image(project.spec))
+
+
 def admit(
-    cluster: Cluster, progress: Progress, *, machine: str, certificate: str, port: int, peer_port: int
+    cluster: Cluster,
+    progress: Progress,
+    *,
+    machine: str,
+    certificate: str,
+    port: int,
+    peer_port: int,
+    chosen: Mapping[str, bool] | None = None,
+    declined: Sequence[str] = (),
 ) -> Admission:
     """Open the port for that certificate alone, in place of any other. Safe to repeat.
+
+    `chosen` and `declined` are as for `recording.of_source`; without them no files are copied.
 
     Raises:
         Refused: the port is in use, or `haop up` refuses.
@@ -140,7 +157,11 @@ def admit(
         raise Refused(f"port {port} is in use by {holder}", hint="free it; or repeat the command with --port")
     is_known, link = offer.follower_certificate == certificate, link_of(project.spec)
     peer = str(link.peer) if is_known and link and link.peer else offer.client and f"{offer.client}:{peer_port}"
-    keys = {"port": port, "peer": peer} if peer else {"port": port}
+    keys: dict[str, object] = {"port": port, "peer": peer} if peer else {"port": port}
+    record = None if chosen is None else recording.of_source(project, offer.application, chosen, declined)
+    keys["files"] = True if record else None
+    if not link and offer.application and offer.application.exclude:
+        keys["exclude"] = [*offer.application.exclude]
     linked = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=keys)))
     with audited(project, "follow --serve") as outcome:
         outcome.detail = f"admitted {machine} on port {port}"
@@ -151,11 +172,13 @@ def admit(
         own_certificate = channel.own_certificate(project.records)
         own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
         relation.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
+        places.record(project.records).write(record)
         version = applied.version(project)
         try:
             up.up(linked, progress, declarations=False)
         except Refused:
             if not link and applied.version(project) == version:
+                places.record(project.records).write(None)
                 relation.forget(project.records)
             raise
     files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}

@@ -28,7 +28,7 @@ class TurnAround:
         return (f"this cluster follows {self.own.peer}, with one node; {discarded}",)
 
 
-def resume(start: Path, port: int | None) -> str | TurnAround:
+def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnAround:
     """What `haop follow` means without a URL: the source's URL once more, or a turn-around.
 
     Raises:
@@ -42,11 +42,14 @@ def resume(start: Path, port: int | None) -> str | TurnAround:
     own = _relation(project.load(root))
     if not own or own.stage.claims_writes:
         raise Refused("this cluster takes the writes" + (f"; {own.peer} is its follower" if own else ""), hint=hint)
-    if own.stage is Stage.FOLLOWER and own.url:
+    if own.url and (own.stage is Stage.FOLLOWER or (changes_files and own.stage is Stage.SUPERSEDED)):
         return own.url
     if own.stage is Stage.YIELDED or own.is_ended or port:
         hint = "haop status" if own.stage is Stage.YIELDED else f"name it: haop follow ssh://USER@{own.peer}/FOLDER"
         raise Refused(f"this cluster cannot follow {own.peer} as things are", hint=hint)
+    if changes_files:  # the link must not be able to open files of the source
+        hint = f"repeat the command with its folder: haop follow ssh://USER@{own.peer}/FOLDER"
+        raise Refused(f"the copy of files is set up through ssh, and this machine has no URL of {own.peer}", hint=hint)
     return TurnAround(root, own)
 
 

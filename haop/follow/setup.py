@@ -2,8 +2,7 @@
 
 import platform
 import shutil
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path, PurePosixPath
@@ -11,17 +10,23 @@ from pathlib import Path, PurePosixPath
 from haop import __version__
 from haop.adoption import copy as copies
 from haop.adoption.record import Record
+from haop.adoption.service import renew_on_follower
 from haop.backup.config import archives
 from haop.cluster import Cluster, adopted_volume
-from haop.docker import compose, engine, helpers, lineage, volumes
+from haop.docker import compose, engine, helpers, volumes
 from haop.docker.containers import Containers
-from haop.errors import CommandFailed, ConnectionFailed, DeadlineExceeded, HaopError, Refused
-from haop.follow import channel, files, findings, follower, new_data, stored
-from haop.follow.config import PORT, link_of
+from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
+from haop.follow import channel, divergence, files, findings, follower, images, new_data, stored
+from haop.follow.application import containers, places
+from haop.follow.application import plan as file_plan
+from haop.follow.application import setup as application
+from haop.follow.application.setup import Wish
+from haop.follow.config import PORT, TABLE, link_of
 from haop.follow.feature import require_guard_service
 from haop.follow.files import Place
-from haop.follow.offer import Admission, Image, Offer, stamp
+from haop.follow.offer import Admission, Offer, stamp
 from haop.follow.remote import Remote
+from haop.guard import config as guard
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.server import Role
@@ -45,6 +50,7 @@ from haop.project.record_file import converted
 from haop.project.records import is_new_home
 from haop.project.relation import Relation, Stage
 from haop.runtimes.compose import applied_volume, bundle, preflight
+from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
@@ -61,11 +67,13 @@ class Plan:
     place: Place
     text: str  # of haop.toml
     is_new: bool  # else the folder has a follower, or a superseded cluster
+    keys: Mapping[str, object]  # that it sets under [follow]
+    application: file_plan.Plan | None = None
     lines: tuple[str, ...] = ()
     deletes_data: bool = False  # of another database than the source's, although that was not upgraded
 
 
-def plan(url: str, start: Path, port: int | None, progress: Progress) -> Plan:
+def plan(url: str, start: Path, port: int | None, wish: Wish, progress: Progress) -> Plan:
     """Ask the source, and examine this machine; changes nothing.
 
     Raises:
@@ -87,64 +95,114 @@ def plan(url: str, start: Path, port: int | None, progress: Progress) -> Plan:
     spec, source = files.specification(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
     original = Record.parse(offer.files.get(f"{STATE}/adopt.json"))
     root = _folder(start.resolve(), spec, original)
-    if is_new := _is_new(root, offer, spec):
-        is_in_place = original and original.override and original.done
-        copy = copies.plan(original, root.parent, root.name) if original and is_in_place else None
-        name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
-        if name in applied_volume.clusters():
-            raise Refused(f"this machine has a cluster {name} already", hint="run the command in its folder")
-        place = Place(root=root, name=name, source=source, copy=copy)
-        text = files.configuration(offer, place)
-        _require_empty_volume(docker, files.specification(text))
-        is_clone, deletes_data = True, False
+    if _is_new(root, offer, spec):
+        made, is_clone = _new_follower(remote, offer, root, source, wish), True
+        adoption = made.place.copy.record if made.place.copy else None
     else:
-        project = load(root)
-        if not wishes.problem(project):
-            project = wishes.read(project).project
-        place = Place(root=root, name=project.spec.name, source=source, copy=None)
-        text = _with_peer(project.config, source)
-        is_clone = new_data.is_needed(Cluster.of(project), offer)
-        deletes_data = is_clone and spec.postgres <= project.spec.postgres
-    made = Plan(remote=remote, offer=offer, place=place, text=text, is_new=is_new, deletes_data=deletes_data)
-    return replace(
-        made, lines=tuple(_lines(made, _require_disk(docker, made) if is_clone else None, is_clone=is_clone))
-    )
+        made, is_clone = _repetition(remote, offer, root, source, wish)
+        adoption = Record.read(root)
+    spec = files.specification(made.text)
+    with engine.translate_errors("ask Docker for its folder"):
+        docker_root = docker.client.info()["DockerRootDir"]
+    data = next((each for each in spec.application.volumes.values() if each.startswith("/")), docker_root)
+    free = _require_disk(Path(data), offer) if is_clone else None
+    if made.keys["files"]:
+        if not (adoption and adoption.override):
+            raise Refused(f"{root} has no record of the adoption", hint="write it again from the cluster: haop join")
+        copied = application.examine(remote, offer, root, spec, adoption, progress=progress)
+        file_plan.require_disk(copied, docker_root, {data: int(offer.bytes * _DISK_FACTOR)} if is_clone else {})
+        made = replace(made, application=copied)
+    return replace(made, lines=(*_lines(made, free, is_clone=is_clone), *_lines_of_files(made)))
 
 
 def write_project(chosen: Plan, progress: Progress) -> None:
     """Get the image, and write the files of a new follower."""
     own = Relation(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
     if chosen.is_new:
-        files.write(chosen.offer, chosen.place, files.with_image(chosen.text, _provide_image(chosen, progress)), own)
+        image = images.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
+        files.write(chosen.offer, chosen.place, files.with_image(chosen.text, image), own)
         base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
         stored.write(chosen.place.root / STATE, relation.BASE, base)
     elif not relation.read(records := records_of(chosen.place.root)):
         relation.write(records, own)
 
 
-def run(cluster: Cluster, chosen: Plan, progress: Progress) -> tuple[Cluster, status.Assessment]:
-    """Pair the two machines, and clone. The caller holds the project's lock.
+def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, status.Assessment]:
+    """Pair the two machines, clone, and copy the files. The caller holds the project's lock.
 
     Raises:
         HaopError: a step failed; the same command goes on from there.
     """
-    name = cluster.project.spec.nodes[0].name
     with audited(cluster.project, "follow") as outcome:
         outcome.detail = chosen.remote.url
-        cluster = cluster.edited(Edit(CONFIG, partial(_with_peer, source=chosen.place.source)))
+        cluster = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=chosen.keys)))
         cluster = placement.for_up(cluster, progress)
         require_guard_service(cluster)
-        if cluster.engine.role_on_disk(name) is None:
+        if not chosen.application:
+            _end_copy(cluster)
+        if not divergence.has_data(cluster):
+            _copy_for_nodes(cluster, chosen, progress)
             _prepare_promotion(Cluster.of(cluster.project.whole), progress)
         _pair(cluster, chosen, progress)
-        image = _provide_image(chosen, progress)
+        image = images.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
         if new_data.is_needed(cluster, chosen.offer):
             relation.update(cluster.project.records, lambda own: replace(own, stage=Stage.FOLLOWER))
             cluster = new_data.replace_data(cluster.in_its_role(), chosen.offer, image, progress)
         else:
             cluster = cluster.edited(Edit(CONFIG, partial(files.with_image, name=image)))
         cluster, assessment = follower.turn_around(cluster, progress)
+        if chosen.application:  # last: the database is protected, however long this takes
+            application.copy(cluster, chosen.application, progress)
+            renew_on_follower(cluster, progress)
+            application.provide_images(cluster, chosen.application, chosen.remote, progress)
+            follower.await_contact(cluster.project, lambda _contact: True)
+            assessment = status.observe(cluster)
     return cluster, assessment
+
+
+def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: Wish) -> Plan:
+    spec, original = files.specification(offer.files[CONFIG]), Record.parse(offer.files.get(f"{STATE}/adopt.json"))
+    name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
+    if name in applied_volume.clusters():
+        raise Refused(f"this machine has a cluster {name} already", hint="run the command in its folder")
+    survey, copy = application.wanted(wish, offer, link_of(spec), is_new=True), None
+    if original and survey:
+        copy = application.expected_copy(original, survey, root, name)
+    elif original and original.override and original.done:
+        copy = copies.plan(original, root.parent, root.name)
+    place, keys = (
+        Place(root=root, name=name, source=source, copy=copy),
+        _keys(source, wish.exclude, has_files=bool(survey)),
+    )
+    text = toml_text.with_table(files.configuration(offer, place), TABLE, keys)
+    _require_empty_volume(Containers("", None), files.specification(text))
+    return Plan(remote=remote, offer=offer, place=place, text=text, is_new=True, keys=keys)
+
+
+def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: Wish) -> tuple[Plan, bool]:
+    """The plan for a folder that has a cluster, and whether that is cloned again."""
+    project = load(root)
+    if not wishes.problem(project):
+        project = wishes.read(project).project
+    link = link_of(project.spec)
+    survey = application.wanted(wish, offer, link, is_new=False)
+    keys = _keys(source, (*(link.exclude if link else ()), *wish.exclude), has_files=bool(survey))
+    is_clone = new_data.is_needed(Cluster.of(project), offer)
+    made = Plan(
+        remote=remote,
+        offer=offer,
+        place=Place(root=root, name=project.spec.name, source=source, copy=None),
+        text=toml_text.with_table(project.config, TABLE, keys),
+        is_new=False,
+        keys=keys,
+        deletes_data=is_clone and files.specification(offer.files[CONFIG]).postgres <= project.spec.postgres,
+    )
+    return made, is_clone
+
+
+def _keys(source: Endpoint, exclude: tuple[str, ...], *, has_files: bool) -> dict[str, object]:
+    """None removes a key."""
+    return {"peer": str(source), "files": has_files or None, "exclude": [*dict.fromkeys(exclude)] or None}
 
 
 def _folder(start: Path, spec: ClusterSpec, original: Record | None) -> Path:
@@ -211,19 +269,13 @@ def _require_empty_volume(docker: Containers, spec: ClusterSpec) -> None:
             raise Refused(f"{volume} exists on this machine, and may have a database", hint=hint)
 
 
-def _require_disk(docker: Containers, chosen: Plan) -> int | None:
+def _require_disk(path: Path, offer: Offer) -> int | None:
     """The free bytes for the nodes; None if they are unknown."""
-    with engine.translate_errors("ask Docker for its folder"):
-        path = Path(docker.client.info()["DockerRootDir"])
-    path = next(
-        (Path(each) for each in files.specification(chosen.text).application.volumes.values() if each.startswith("/")),
-        path,
-    )
     try:
         free = shutil.disk_usage(next(each for each in (path, *path.parents) if each.exists())).free
     except OSError:
         return None
-    if free < (needed := int(chosen.offer.bytes * _DISK_FACTOR) + _DISK_BYTES):
+    if free < (needed := int(offer.bytes * _DISK_FACTOR) + _DISK_BYTES):
         raise Refused(
             f"the clone needs {size(needed)}, and {path} has {size(free)} free", hint="make room on that disk"
         )
@@ -258,45 +310,39 @@ def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
             yield f"after haop promote, backups go to {archive.repository} on this machine"
     if place.copy:
         yield f"add haop's lines for the service {place.copy.lines.service} to {Path(place.copy.lines.file).name}"
+
+
+def _lines_of_files(chosen: Plan) -> Iterator[str]:
+    if chosen.application:
+        yield from file_plan.lines(chosen.application)
+        return
+    place, spec = chosen.place, files.specification(chosen.text)
+    if (theirs := link_of(files.specification(chosen.offer.files[CONFIG]))) and theirs.files:
+        yield "end the copy of the application's files; no file is deleted"
     mounted = (source for source, _, _ in spec.compose.mounts) if chosen.is_new else ()
     if others := dict.fromkeys((*(place.copy.other_volumes if place.copy else ()), *mounted)):
         yield f"haop does not copy the application's other volumes and folders: {', '.join(others)}"
+    if chosen.offer.application:
+        yield "for a copy of the application's files: haop follow --files"
 
 
-def _provide_image(chosen: Plan, progress: Progress) -> str:
-    """The name that the source's image has here. A tag may mean another image on this machine, which keeps it."""
-    docker, image = Containers("", None), chosen.offer.image
-    own_name = f"haop-follower:{image.id.rpartition(':')[2][:12]}"
-    if name := next((each for each in (image.name, own_name) if _is_same(docker, each, image)), None):
-        return name
-    with progress.step(f"get the image {image.name}") as report:
-        for published in image.published[:1]:
-            with suppress(CommandFailed):
-                compose.pull(published, None, report)
-        found = next(
-            (each for each in (image.name, *image.published[:1], image.id) if _is_same(docker, each, image)), None
-        )
-        if not found:
-            chosen.remote.fetch_image(image.id, report)
-            found = next((each for each in docker.client.images(quiet=True) if _is_same(docker, each, image)), None)
-        if not found:
-            raise HaopError(f"the image {image.name} has not arrived", hint="repeat the command")
-        name = (
-            image.name if found == image.name or not ("@" in image.name or docker.has_image(image.name)) else own_name
-        )
-        if name != found:
-            docker.tag(found, name)
-    return name
+def _copy_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
+    """If the nodes mount a path of the copy, that comes first: Docker would create a folder in place of a file."""
+    paths = (source for source, _, _ in cluster.project.spec.compose.mounts if source.startswith("/"))
+    if not (chosen.application and any(map(chosen.application.brings, paths))):
+        return
+    image = guard.image()
+    if not Containers("", None).has_image(image["image"]):
+        with progress.step(f"build {image['image']}") as report:
+            compose.build(image["image"], guard.image_folder(), image["arguments"], report)
+    _pair(cluster, chosen, progress)
+    application.copy(cluster, chosen.application, progress)
+    _end_copy(cluster)  # until the records, which its container mounts, have moved to the home
 
 
-def _is_same(docker: Containers, name: str, image: Image) -> bool:
-    """By its layers: the ID of an image depends on the store of its engine."""
-    found = lineage.of(docker, name)
-    return found is not None and found.layers == image.layers
-
-
-def _with_peer(text: str, source: Endpoint) -> str:
-    return toml_text.with_table(text, "follow", {"peer": str(source)})
+def _end_copy(cluster: Cluster) -> None:
+    places.record(cluster.project.records).write(None)
+    containers.reconcile(cluster)
 
 
 def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
@@ -313,7 +359,13 @@ def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
 def _pair(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     records, remote, link = cluster.project.records, chosen.remote, link_of(cluster.project.spec)
     assert link
-    request = {"ask": "admit", "machine": platform.node(), "certificate": channel.own_certificate(records)}
+    request: dict[str, object] = {
+        "ask": "admit",
+        "machine": platform.node(),
+        "certificate": channel.own_certificate(records),
+    }
+    if chosen.application:
+        request |= {"chosen": chosen.application.chosen, "declined": chosen.application.record.declined}
     with progress.step(f"let {remote.host} admit this machine") as report:
         admitted = converted(
             remote.ask(request | {"port": chosen.place.source.port, "peer_port": link.port}, report), Admission

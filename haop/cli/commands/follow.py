@@ -31,6 +31,13 @@ def follow(
     port: Annotated[
         int | None, typer.Option(min=1, max=65535, help="The port that the first machine opens; default: 5440.")
     ] = None,
+    files: Annotated[
+        bool | None,
+        typer.Option("--files/--no-files", help="Keep a copy of an adopted application's folder and volumes, too."),
+    ] = None,
+    exclude: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Leave a volume or path out of that copy; repeatable.")
+    ] = None,
     stop: Annotated[bool, typer.Option("--stop", help="End the relation; on either machine.")] = False,
     serve: Annotated[str | None, typer.Option(hidden=True)] = None,  # the first machine's part of the set-up
     dry_run: DryRunOption = False,
@@ -41,7 +48,8 @@ def follow(
 
     It brings the configuration, the passwords, the CA and the image through ssh, and clones the data. From then on the
     copy streams through one TLS port that admits only this machine. No commit waits for it, and it is never promoted by
-    itself: see haop promote. For an adopted application, run it in a copy of the application's folder.
+    itself: see haop promote. Run it in an empty folder. For an adopted application a terminal asks whether to copy its
+    files, too; with --yes that needs --files. A repeat keeps that choice.
 
     Without URL it makes a machine that has returned after a promotion the follower. Repeat it after an interruption,
     and after an upgrade of the first machine.
@@ -53,28 +61,39 @@ def follow(
     Examples:
       haop follow ssh://ops@first/srv/shop
       haop follow              on the first machine, after haop promote on the second
+      haop follow --files      begin the copy of files, or add new volumes to it
       haop follow --stop
     """
     if stop and (source or port or dry_run):
         raise Refused("--stop takes no URL, --port or --dry-run", hint="omit them; it asks before it changes anything")
+    changes_files = files is not None or bool(exclude)
+    if stop and changes_files:
+        raise Refused("--stop takes no --files, --no-files or --exclude", hint="omit them; it ends that copy, too")
     if serve:
         _serve(ctx, serve)
         return
     from haop.cli.output import follow as results
     from haop.follow import request, setup
+    from haop.follow.application.setup import Wish
 
     def open_locked(root: Path) -> "Cluster":
         ctx.find_root().obj = root
         return open_cluster(ctx, changing="follow", reads=Reads.FOLDER_IF_VALID)
 
-    terminal = Terminal(yes)
+    def ask(question: str) -> bool:
+        """A dry run shows the plan for the default answer; --yes alone copies no files."""
+        if yes:
+            return False
+        return dry_run or (terminal.can_answer and terminal.agrees(question))
+
+    terminal, wish = Terminal(yes), Wish(files=files, exclude=tuple(exclude or ()), ask=ask)
     if stop:
         show(results.ended(*request.stop(open_cluster(ctx, changing="follow"), terminal)), as_json)
         return
-    origin = source or request.resume(options.folder(ctx), port)
+    origin = source or request.resume(options.folder(ctx), port, changes_files=changes_files)
     if isinstance(origin, str):
         options.become_owner(options.folder(ctx).resolve())
-    plan = setup.plan(origin, options.folder(ctx), port, terminal) if isinstance(origin, str) else origin
+    plan = setup.plan(origin, options.folder(ctx), port, wish, terminal) if isinstance(origin, str) else origin
     if dry_run:
         show(results.planned("haop.follow/1", plan.lines), as_json)
         return
@@ -161,9 +180,14 @@ def _serve(ctx: typer.Context, text: str) -> None:
 
     try:
         request = dict(json.loads(text))
-        is_admission = request.pop("ask") == "admit"
+        asked = request.pop("ask")
     except (KeyError, TypeError, ValueError) as error:
         raise Refused("--serve is for haop on the other machine", hint="haop follow ssh://USER@HOST/FOLDER") from error
-    cluster = open_cluster(ctx, changing="follow" if is_admission else None)
-    answer = offer.admit(cluster, Terminal(), **request) if is_admission else offer.describe(cluster)
-    show_stream([answer], as_json=True, text=print, document=asdict)  # the other machine reads one line
+    cluster = open_cluster(ctx, changing="follow" if asked == "admit" else None)
+    if asked == "admit":
+        answer = asdict(offer.admit(cluster, Terminal(), **request))
+    elif asked == "measure":
+        answer = {name: asdict(size) for name, size in offer.measure(cluster, **request).items()}
+    else:
+        answer = asdict(offer.describe(cluster))
+    show_stream([answer], as_json=True, text=print, document=dict)  # the other machine reads one line

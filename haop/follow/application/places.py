@@ -3,7 +3,7 @@
 It is not in the link's folder, so the other machine cannot add a place.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -35,6 +35,14 @@ class Places:
     user: int  # this machine's operator
     group: int
     private: tuple[str, ...]  # paths without symbolic links that are never copied, such as haop's folder
+    folder: str = ""  # of the Compose project; it shows a rename
+    declined: tuple[str, ...] = ()  # the names of places that the follower cannot take
+
+    def includes(self, location: str) -> bool:
+        """Whether a volume or a folder is copied, as a place or as a part of one."""
+        if any(map(Path(location).is_relative_to, self.private)):
+            return False
+        return any(Path(location).is_relative_to(each.location) for each in self.places)
 
 
 def record(records: Path) -> RecordFile[Places]:
@@ -63,3 +71,12 @@ def excluded_in(name: str, exclude: Iterable[str]) -> list[str]:
     ['*.log']
     """
     return [each.removeprefix(f"{name}/") for each in exclude if each.startswith(f"{name}/")]
+
+
+def unused_entries(exclude: Iterable[str], names: Collection[str]) -> list[str]:
+    """The entries of `[follow] exclude` that name neither one of these places nor a path in one.
+
+    >>> unused_entries(["./logs", "logs", "data/tmp", "/srv", "shop_data"], [".", "data", "/srv/media"])
+    ['logs', 'shop_data']
+    """
+    return [each for each in exclude if not any(is_excluded(n, [each]) or excluded_in(n, [each]) for n in names)]

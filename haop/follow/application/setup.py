@@ -1,0 +1,146 @@
+"""The part of `haop follow` that concerns the application's files."""
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from haop.adoption import copy as copies
+from haop.adoption import override, renamed
+from haop.adoption.copy import Copy
+from haop.adoption.record import Record
+from haop.cluster import Cluster
+from haop.docker import helpers
+from haop.docker.containers import Containers
+from haop.errors import HaopError, Refused
+from haop.follow import images
+from haop.follow.application import containers, limits, places, plan, sizes, survey
+from haop.follow.application.declared import PROJECT, Site
+from haop.follow.application.plan import Plan
+from haop.follow.application.sizes import Size
+from haop.follow.application.survey import Survey
+from haop.follow.config import Link, link_of
+from haop.follow.offer import Offer
+from haop.follow.remote import Remote
+from haop.model.config.spec import ClusterSpec, node_image
+from haop.project import records_of
+from haop.project.record_file import converted
+from haop.system.dialogue import Operator
+from haop.system.progress import Progress
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wish:
+    """The options of the command."""
+
+    files: bool | None
+    exclude: tuple[str, ...]
+    ask: Callable[[str], bool]  # if neither a flag nor an earlier choice decides
+
+
+def wanted(wish: Wish, offer: Offer, link: Link | None, *, is_new: bool) -> Survey | None:
+    """The source's application, if its files are to be copied. A new follower has the `link` of its source.
+
+    Raises:
+        Refused: they are wanted, and the source does not know them.
+    """
+    found, is_wanted = offer.application, wish.files
+    if is_wanted is None:
+        is_wanted = bool(link and link.files)
+        if is_new and found and not is_wanted:
+            is_wanted = wish.ask("Keep a copy of the application's folder and volumes, too?")
+    if not is_wanted:
+        if wish.exclude:
+            raise Refused("--exclude is for the copy of the application's files", hint="add --files, or omit it")
+        return None
+    if not found:
+        message = "haop knows only the files of a Compose project whose database it has adopted"
+        raise Refused(message, hint="follow without them: --no-files")
+    if found.problem:
+        hint = "there, `docker compose config` must work after a login; or follow without the files: --no-files"
+        raise Refused(f"Compose cannot read the application on {offer.machine}: {found.problem}", hint=hint)
+    return found
+
+
+def expected_copy(original: Record, found: Survey, root: Path, cluster: str) -> Copy:
+    """The adoption as it will be once the files have arrived beside haop's folder `root`.
+
+    Raises:
+        Refused: the Compose project would have the name of another one, whose volumes the copy would then fill.
+    """
+    assert original.override
+    folder = str(root.parent)
+    site = Site(folder, found.project.replace(PROJECT, renamed.name_after(folder) or original.override.project.name))
+    if site.project == cluster:
+        raise Refused(f"Compose would name the application {cluster}, like the cluster", hint="rename this folder")
+    for container in survey.containers_of(Containers("", None), site):
+        other = container["Labels"].get("com.docker.compose.project.working_dir", folder)
+        if os.path.realpath(other) != folder:
+            hint = "give this folder another name" if PROJECT in found.project else "use a machine without it"
+            raise Refused(f"this machine has a Compose project {site.project} already, in {other}", hint=hint)
+    data = (
+        site.locate(each.volume or each.source) for each in found.of_database if each.target == original.taken.mount
+    )
+    return copies.expected(original, root, site.project, next(data, None), found.database_image)
+
+
+def examine(
+    remote: Remote, offer: Offer, root: Path, spec: ClusterSpec, adoption: Record, *, progress: Progress
+) -> Plan:
+    """Plan the copy for the follower in `root`. Changes nothing.
+
+    Raises:
+        Refused: Compose needs a file that is neither here nor copied.
+    """
+    docker, link, found, lines = Containers("", None), link_of(spec), offer.application, adoption.override
+    assert link
+    assert found
+    assert lines
+    exclude = tuple(dict.fromkeys((*found.exclude, *link.exclude)))
+
+    def measure(names: Sequence[str]) -> dict[str, Size]:
+        with progress.step("measure the application's files") as report:
+            answer = remote.ask({"ask": "measure", "names": names, "exclude": exclude}, report)
+        return {name: converted(answer[name], Size) for name in names}
+
+    made = plan.make(
+        found,
+        lines,
+        limits.of(root, spec, adoption),
+        measure,
+        exclude=exclude,
+        earlier=places.record(records_of(root)).read() if adoption == Record.read(root) else None,
+        shares_engine=helpers.is_running(docker, offer.container),
+    )
+    for file in copies.missing_files(lines):
+        if not made.brings(file):
+            why = made.omitted.get(places.COMPOSE_FOLDER, "it is excluded, or outside the folder")
+            hint = "copy it yourself, and repeat the command"
+            raise Refused(f"Compose needs {file}, which haop does not copy: {why}", hint=hint)
+    if not docker.has_image(node_image(spec)):
+        return made
+    return replace(made, present=sizes.measure(made.record, exclude, node_image(spec)))
+
+
+def copy(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
+    """Record the places, wait for their files, and check that Compose uses them. The machines must be paired."""
+    project = cluster.project
+    adoption = Record.read(project.root)
+    assert adoption
+    assert adoption.override
+    places.record(project.records).write(chosen.record)
+    containers.copy_now(cluster, progress)
+    if missing := copies.missing_files(adoption.override):
+        hint = "if it is a symbolic link, provide the file that it leads to; then: haop follow"
+        raise HaopError(f"the copy lacks {missing[0]}", hint=hint)
+    if not override.is_written(adoption.override):  # a checkout may have removed them on the source
+        override.append(adoption.override)
+    plan.verify(chosen, adoption.override, limits.of(project.root, project.spec, adoption))
+
+
+def provide_images(cluster: Cluster, chosen: Plan, remote: Remote, operator: Operator) -> None:
+    adoption = Record.read(cluster.project.root)
+    assert adoption
+    assert adoption.override
+    for image in chosen.survey.images:
+        images.provide_for_service(remote, image, adoption.override.project, operator)
