@@ -7,6 +7,7 @@ from haop.cluster import Cluster
 from haop.docker import helpers
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.follow import jobs
+from haop.follow.application import readiness
 from haop.model import settings
 from haop.model.hint import only_up
 from haop.model.lsn import Lsn
@@ -31,7 +32,7 @@ _DISK_FACTOR = 1.2
 class Proof:
     """The result of the drill."""
 
-    problem: str | None = None  # None: it has passed
+    problem: str | None = None  # of the database
     copy_seconds: float
     promotion_seconds: float | None = None  # from the start of the copy to its first write
     tables: int = 0
@@ -39,6 +40,14 @@ class Proof:
     is_checked: bool = False  # by pg_amcheck, which an image may lack
     last_commit: float | None  # in seconds since 1970
     last_commit_age_seconds: float | None  # when the copy began
+    application: readiness.Readiness | None = None  # None: none is adopted
+
+    @property
+    def failure(self) -> str | None:
+        """The first reason why the drill has failed; None if it has passed."""
+        if not self.problem and self.application and self.application.fails:
+            return self.application.problems[0].message
+        return self.problem
 
 
 def run(cluster: Cluster, progress: Progress) -> Proof:
@@ -69,10 +78,13 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
         proof = Proof(
             copy_seconds=0, last_commit=last_commit, last_commit_age_seconds=last_commit and begun - last_commit
         )
+        if spec.application.service:  # first: the load of the drill may delay the copy of the files
+            with progress.step("check that the application could start"):
+                proof = replace(proof, application=readiness.examine(cluster, name))
         proof = _on_a_copy(cluster, proof, lines, standbys[0].server.lsn, progress)
-        outcome.status = "failed" if proof.problem else "done"
-        outcome.detail = proof.problem or f"read {proof.rows} rows in {proof.tables} tables"
-    if not proof.problem:
+        outcome.status = "failed" if proof.failure else "done"
+        outcome.detail = proof.failure or f"read {proof.rows} rows in {proof.tables} tables"
+    if not proof.failure:
         relation.update(project.records, lambda own: replace(own, proved_at=begun))
     return proof
 

@@ -14,6 +14,7 @@ from haop.engines import primary_setup
 from haop.engines.base import Following
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.follow import configuration, findings
+from haop.follow.application.findings import is_old
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.spec import node_image
 from haop.model.service import State
@@ -157,6 +158,8 @@ def _is_settled(contact: Contact) -> bool:
     if not (here and there and contact.theirs) or contact.theirs.cloned:
         return False
     has_caught_up = here.is_streaming and contact.lag_seconds is not None and contact.lag_seconds < INTERVAL_SECONDS
+    if (files := contact.own.files) and is_old(files.state, files.at):  # its container may just have started
+        has_caught_up = False
     return has_caught_up or findings.why_not_streaming(there, here) is not None
 
 

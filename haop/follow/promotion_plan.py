@@ -11,13 +11,14 @@ from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, Refused
 from haop.follow import channel, findings
 from haop.follow.application import places, starting, stopping
+from haop.follow.application.findings import edited
 from haop.follow.config import link_of
 from haop.follow.findings import ACCEPT_LOSS
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.model.status import Reachable
 from haop.operations import wishes
-from haop.project import Project, data_version, relation
+from haop.project import Project, copied_files, data_version, relation
 from haop.project.relation import Relation, Stage
 
 CHECK_SECONDS = 20.0
@@ -67,7 +68,9 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         raise Refused("this cluster follows no other machine", hint=hint)
     if own.stage.claims_writes:
         line = f"this machine takes the writes already; to move them, run haop promote on {own.peer}"
-        return Plan(Way.RESUME, own.peer, (line,) if own.stage is Stage.SOURCE else ())
+        if own.stage is Stage.SOURCE:
+            return Plan(Way.RESUME, own.peer, (line,))
+        return Plan(Way.RESUME, own.peer, ("complete the promotion", *_edited_files(project, own.term - 1)))
     if own.stage is not Stage.FOLLOWER:
         return _plan_take_back(project, own, accept_loss=accept_loss)
     if (version := data_version.read(project)) and version != project.spec.postgres:
@@ -89,7 +92,8 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     if obstacle:
         lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
         lines.append(findings.last_commit(relation.contact(project.records)))
-    lines += answer.get("warnings", ())
+        lines += _time_of_files(project, own)
+    lines += [*answer.get("warnings", ()), *_edited_files(project, own.term)]
     way = Way.FENCING if accept_loss else Way.PLANNED
     services = tuple(answer["services"]) if "services" in answer else None
     question = f"Stop the writes on {own.peer}, and take them here?"
@@ -193,11 +197,32 @@ def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Ref
 def _plan_alone(project: Project, own: Relation, why: str, *, accept_loss: bool) -> Plan:
     contact = relation.contact(project.records)
     facts = [f"{own.peer} does not answer ({why})", findings.last_commit(contact)]
+    facts += _time_of_files(project, own)
     facts += [f"the last contact was at {findings.moment(contact.seen_at)}"] if contact and contact.theirs else []
     if not accept_loss:
         hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
         raise Refused("; ".join(facts), hint=hint)
+    facts += _edited_files(project, own.term)
     return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term)
+
+
+def _time_of_files(project: Project, own: Relation) -> Iterator[str]:
+    """Not from the contact: the copy goes on while this machine's link is stopped."""
+    if _copies_files(project):
+        yield findings.last_files(copied_files.of_term(project.records, own.term))
+    elif project.spec.application.service:
+        yield "haop keeps no copy of the application's files here"
+
+
+def _edited_files(project: Project, term: int) -> Iterator[str]:
+    state = copied_files.of_term(project.records, term)
+    if _copies_files(project) and state and state.edited:
+        yield edited(state, "this machine")
+
+
+def _copies_files(project: Project) -> bool:
+    link = link_of(project.spec)
+    return bool(link and link.files)
 
 
 def _word(own: Relation) -> str:

@@ -139,7 +139,7 @@ def promote(
     is_asked = terminal.can_answer and not yes
     plan = promotion_plan.with_application(cluster.project, plan, start=start_application, is_asked=is_asked)
     if dry_run:
-        show(results.planned("haop.promote/1", plan.lines or ("complete the promotion",)), as_json)
+        show(results.planned("haop.promote/1", plan.lines), as_json)
         return
     terminal.tell(plan.lines)
     if plan.needs_word:
@@ -162,8 +162,11 @@ def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = Fal
     The copy has no network and no keys, and is deleted afterwards; the disk needs room for it. Neither cluster is
     changed. haop doctor shows on both machines when the drill has last passed.
 
+    For an adopted application it also checks, without starting it, that its Compose files, images, mounts and copied
+    files are here, and that the database accepts its password. Without haop follow --files these are only warnings.
+
     \b
-    Exit codes: 0 passed, 2 refused, 3 the copy is not usable, 4 not run: the follower does not answer.
+    Exit codes: 0 passed, 2 refused, 3 the copy or the application is not usable, 4 the follower does not answer.
 
     \b
     Examples:

@@ -1,6 +1,6 @@
 """The results of `haop follow`, `promote` and `drill follower`."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 from itertools import chain
 
@@ -9,6 +9,7 @@ from haop.cli.output.cluster import connection_lines, started
 from haop.cli.output.status import result as status_result
 from haop.cli.output.status import status
 from haop.cluster import Cluster
+from haop.follow.application.readiness import Readiness
 from haop.follow.drill import Proof
 from haop.follow.findings import moment
 from haop.follow.promotion_plan import Plan, Way
@@ -61,15 +62,33 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
 
 
 def drilled(proof: Proof) -> Result:
-    document = {"schema": "haop.drill-follower/1", "passed": not proof.problem, **asdict(proof)}
+    document = {"schema": "haop.drill-follower/1", "passed": not proof.failure, **asdict(proof)}
+    document["problem"] = proof.failure
+    application = [*_readiness(proof.application)] if proof.application else []
     if proof.problem:
-        return Result([f"failed: {proof.problem}", "hint: clone the follower again: haop rebuild NODE"], document, 3)
+        lines = [f"failed: {proof.problem}", "hint: clone the follower again: haop rebuild NODE"]
+        return Result([*lines, *application], document, 3)
+    verdict = "the database is usable" if proof.failure else "passed"
     checked = "; pg_amcheck found no damage" if proof.is_checked else ""
     lines = [
-        f"passed: the copy took writes {seconds(proof.promotion_seconds)} after its start",
+        f"{verdict}: the copy took writes {seconds(proof.promotion_seconds)} after its start",
         f"read {proof.rows} rows in {proof.tables} tables{checked}",
     ]
     if proof.last_commit:
         age = elapsed_seconds(proof.last_commit_age_seconds or 0)
         lines.append(f"its last commit is of {moment(proof.last_commit)}, {age} before the drill")
-    return Result(lines, document)
+    return Result([*lines, *application], document, 3 if proof.failure else 0)
+
+
+def _readiness(found: Readiness) -> Iterator[str]:
+    for problem in found.problems:
+        yield f"{'failed' if found.fails else 'warning'}: {one_line(problem.message)}"
+        yield f"  hint: {one_line(problem.hint or '')}"
+    if not found.problems:
+        yield "the application's Compose files, images and mounts are here"
+        if found.is_password_checked:
+            yield "the database accepts the application's password"
+        else:
+            yield "not checked: the application's password; haop found none in its variables and secrets"
+    if not found.copies_files:
+        yield "haop does not copy the application's files; to change that: haop follow --files"
