@@ -59,7 +59,7 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
         return None
     problems = [*of_copy(project, own)] if link.files else []
     with cluster.connected(node) as session:
-        verifiers = dict(session.execute(_VERIFIERS).fetchall())
+        verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
     stack = Stack(project.spec.name, own, lines, cluster.runtime.containers(node))
     of_stack, is_password_checked = stack.examine(verifiers)
     return Readiness(copies_files=link.files, problems=(*problems, *of_stack), is_password_checked=is_password_checked)
@@ -126,7 +126,7 @@ class Stack:
 
     def _paths(self, config: Mapping[str, Any]) -> Iterator[Problem]:
         """Docker would put an empty folder in place of a missing bind source."""
-        users = {}
+        users: dict[str, str] = {}
         for name, service in config["services"].items():
             users |= {each["source"]: name for each in service.get("volumes", ()) if each["type"] == "bind"}
         for kind in ("secret", "config"):
