@@ -91,6 +91,15 @@ TABLES = {
             for route, client in (("direct", "the string of `haop dsn`"), ("endpoint", "through the endpoint"))
         },
     ),
+    "follower": Table(
+        "",
+        {"without": "for comparison", "with": "with the copy"},
+        {
+            "gap": ("upload gap: Gitea's own stop and start; a hand-over", "{:.1f} s and {:.1f} s"),
+            "source": ("idle source, of a core: with `--no-files`; with `--files`", "{:.1f} %"),
+            "machine": ("the same for both hosts and the kernel", "{:.1f} %"),
+        },
+    ),
     "pooler": Table(
         "median (slowest)",
         {"pooler": "through the pooler", "direct": "a list of hosts", "defaults": "PgBouncer's defaults, not paused"},

@@ -87,6 +87,11 @@ class Host:
         return f"unix:///proc/{self._init_pid}/root/run/docker.sock"
 
     @property
+    def init_pid(self) -> int:
+        """The ancestor of the host's daemons and containers."""
+        return self._init_pid
+
+    @property
     def inside(self) -> tuple[str, ...]:
         """The prefix that runs a command on the host."""
         return ("nsenter", f"--target={self._init_pid}", "--mount", "--net", "--pid", "--uts")

@@ -47,10 +47,8 @@ class Site:
 @contextmanager
 def site_of(count, folder, more_images=()):
     require_hosts()
-    notifier = guard.image(with_prometheus=True)["image"]
-    docker("build", "--force-rm", "--tag", notifier, str(guard.image_folder()))
     with (
-        lab.hosts(count, [*images(), notifier, *more_images], DOCKERD) as hosts,
+        lab.hosts(count, [*images(), build_notifier(), *more_images], DOCKERD) as hosts,
         Receiver(hosts[0].gateway).running() as receiver,
     ):
         try:
@@ -60,6 +58,12 @@ def site_of(count, folder, more_images=()):
                 host.power_off()
             for env in folder.glob(f"h*/miniflux/{OLD}/.env"):  # the hosts share that folder with this machine
                 shutil.rmtree(home_of(re.search(r"(?m)^CLUSTER_ID=(.*)", env.read_text())[1]), ignore_errors=True)
+
+
+def build_notifier():
+    notifier = guard.image(with_prometheus=True)["image"]
+    docker("build", "--force-rm", "--tag", notifier, str(guard.image_folder()))
+    return notifier
 
 
 def sql(shell, statement):

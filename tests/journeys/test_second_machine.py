@@ -1,217 +1,251 @@
-"""An adopted application gets a second machine, and outlives the first, with its files unchanged."""
+"""Gitea gets a second machine from an empty folder, and outlives the first with its uploads. No user is root."""
 
 import json
-import os
-import pty
 import re
-import subprocess
-import sys
 import time
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
-from haop.project import load
+from haop.project.copied_files import container_name
 from haop.system.waiting import wait_until
 from tests.applications.clients import FAILURES
 from tests.applications.writers import writing
-from tests.journeys.owner import Shell
-from tests.journeys.site import ALERT_SECONDS, COMPOSE_FILE, OLD, adopt, site_of, sql
+from tests.conftest import require_hosts
+from tests.journeys.forge import (
+    CLUSTER,
+    COMPOSE_FILE,
+    CONFIG,
+    GITEA_UID,
+    UPLOADS,
+    change_password,
+    has_file,
+    on_follower,
+    rows_on_follower,
+    sql,
+    two_hosts,
+)
+from tests.journeys.site import ALERT_SECONDS, build_notifier
 from tests.journeys.test_without_haop import IMAGE
+from tests.monitoring.receiver import Receiver
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
 
+COPY_SECONDS = 120  # an older upload outlives a power cut
+HAND_OVER = [
+    f"{CLUSTER}: this machine has handed the writes over, and is the follower",
+    f"{CLUSTER}: this machine has taken the writes over",
+]
+
 
 @pytest.fixture
-def site(folder, monkeypatch):
-    monkeypatch.delenv("HAOP_TIME_SCALE", raising=False)
-    with site_of(2, folder) as made:
+def forge():
+    require_hosts()
+    with two_hosts([build_notifier()]) as made:
         yield made
 
 
-def follow(site):
-    first, second = site.shells
-    second.folder.parent.mkdir(exist_ok=True)
-    first.run("cp", "--archive", str(first.folder), str(second.folder))
-    advice = [each["hint"] for each in second.status()["findings"] if each["hint"]]
+@pytest.fixture
+def receiver(forge):
+    with Receiver(forge.first.host.gateway).running() as made:
+        yield made
+
+
+def test_application_outlives_its_first_machine(forge, receiver):
+    first, second = forge.shells
+    adopt(first, receiver)
+    follow(forge)
+    fail_over_and_reboot(forge)
+
+    raise_max_connections(first, 200)
+    await_silence(receiver)
+    change_password(first, "the-second-one")  # only the copy of the hand-over is sure to bring it
+    hand_over(forge, receiver, first, second)
+    hand_over(forge, receiver, second, first)
+
+    change_and_upload_for_minutes(forge, receiver)
+    own_file = first.file(COMPOSE_FILE).read_bytes()
+    lost = lose_the_first_machine(forge, receiver)
+    return_the_first_machine(forge, receiver, lost)
+    assert_files_turn_around(forge, lost)
+    assert [shell.file(COMPOSE_FILE).read_bytes() for shell in forge.shells] == [own_file, own_file]
+
+
+def uploading(client, occasion):
+    """Slowly, because each upload is opened several times. `Forge.uploads` gets those that are acknowledged."""
+    return writing(client, occasion, set(), pause=1)
+
+
+def adopt(shell, receiver):
+    shell.file("/srv/backups").mkdir()
+    shell.own("/srv/backups")
+    shell.haop("adopt", "db", "--yes", "--backup", "/srv/backups")
+    shell.edit(CONFIG, 'durability = "async"', 'durability = "sync"')
+    shell.edit(CONFIG, r"^# \[notify]", "[notify]")
+    shell.edit(f"{CLUSTER}/.env", r"\Z", f"NOTIFY_URLS={receiver.url}\n")
+    shell.haop("up", "--yes")
+
+
+def follow(forge):
+    first, second = forge.shells
+    assert_a_manual_copy_names_the_command(first, second)
+    second.run("docker", "rmi", IMAGE)
+    assert second.run("ls", "--almost-all") == ""
+    with uploading(forge.client(first), "set-up"):
+        second.haop("follow", first.url, "--files", "--yes")
+    assert_owners(second)
+    assert json.loads(second.haop("drill", "follower", "--json"))["rows"] > len(forge.uploads)
+
+
+def assert_a_manual_copy_names_the_command(first, second):
+    second.put(first.file(), "/srv/copy", without=["postgres", "gitea"])
+    status = json.loads(second.try_haop("-C", "/srv/copy", "status", "--json").stdout)
+    advice = [each["hint"] for each in status["findings"] if each["hint"]]
     assert ["on a second machine: haop follow" in each for each in advice] == [True]
-    return second.transcript("follow", f"ssh://root@{first.host.address}{first.folder}", "--yes").stderr
 
 
-def titles(shell):
-    return set(sql(shell, "SELECT title FROM categories").splitlines())
+def assert_owners(shell):
+    assert shell.file(COMPOSE_FILE).stat().st_uid == shell.uid
+    assert {path.stat().st_uid for path in shell.file(UPLOADS).rglob("*")} == {GITEA_UID}
 
 
-def on_follower(shell, statement):
-    return shell.haop("psql", "db1", "-XAtc", statement)
+def fail_over_and_reboot(forge):
+    first, second = forge.shells
+    with uploading(forge.client(first), "failover"):
+        first.run("docker", "kill", f"{CLUSTER}-db1-1")
+    first.await_finding(None, 180)
+    with uploading(forge.client(first), "reboot of h2"):
+        second.host.power_off()
+        second.host.start()
+    second.await_finding(None)
+    first.host.power_off()
+    first.host.start()
+    forge.await_application(first)
+    first.await_finding(None, 180)
+    second.await_finding(None)
 
 
-def hand_over(site, old, client, new):
-    with writing(client, f"time of {old.host.name} until {time.time():.0f}", site.acknowledged):
-        pass
-    new.haop("promote", "--yes")
-    old.run("docker", "compose", "stop", "app")
-    client = site.start_application(new)
-    assert site.acknowledged <= client.read()
+def raise_max_connections(shell, number):
+    """A standby with a lower value stops its replay, and the follower gets no `haop up`."""
+    shell.edit(CONFIG, r"^(# )?max_connections = \d+", f"max_connections = {number}")
+    shell.haop("up", "--yes")
+
+
+def max_connections(shell):
+    return int(sql(shell, "SHOW max_connections"))
+
+
+def await_silence(receiver):
+    """Messages of earlier steps may still be on their way."""
+    while receiver.messages:
+        receiver.messages.clear()
+        time.sleep(15)
+
+
+def hand_over(forge, receiver, old, new):
+    connections, earlier = max_connections(old), receiver.titles()
+    with uploading(forge, f"hand-over to {new.host.name}"):
+        new.haop("promote", "--yes", "--start-application")
+    client = forge.client(new)
+    assert (set(forge.uploads) | client.listed()) - client.read() == set()
+    assert old.run("docker", "compose", "ps", "--quiet", "app") == ""
+    assert max_connections(new) == connections
+    assert_owners(new)
     old.await_finding(None)
-    return client
+    wait_until(lambda: len(receiver.messages) >= len(earlier) + 2, deadline=120, waiting_for="two messages")
+    assert sorted(receiver.titles()) == sorted(earlier + HAND_OVER)
 
 
-def test_application_outlives_its_first_machine(site):
-    (h1, h2), (first, second) = site.hosts, site.shells
-    client = adopt(site)
-    own_file = (first.folder / COMPOSE_FILE).read_bytes()
-    Shell(h2, "/").run("docker", "rmi", IMAGE)
-    with writing(client, "set-up", site.acknowledged):
-        follow(site)
-    assert json.loads(second.haop("drill", "follower", "--json"))["rows"] > len(site.acknowledged)
-
-    with writing(client, "failover", site.acknowledged):
-        first.run("docker", "kill", f"{first.status()['cluster']}-db1-1")
-    first.await_finding(None, 180)
-    with writing(client, "reboot of h2", site.acknowledged):
-        h2.power_off()
-        h2.start()
-    second.await_finding(None)
-    h1.power_off()
-    h1.start()
-    client = site.start_application(first)
-    first.await_finding(None, 180)
-    second.await_finding(None)
-
-    client = hand_over(site, first, client, second)
-    client = hand_over(site, second, client, first)
-    lost = lose_the_first_machine(site, client)
-    return_the_first_machine(site, client, lost)
-    assert (second.folder / COMPOSE_FILE).read_bytes() == own_file
+def change_and_upload_for_minutes(forge, receiver):
+    """No command runs on the follower, so only its periodic copy brings the files and the password."""
+    change_password(forge.first, "the-third-one")
+    with uploading(forge.await_application(forge.first), "last minutes"):
+        until = time.monotonic() + COPY_SECONDS + 10
+        time.sleep(ALERT_SECONDS)
+        assert sorted(receiver.titles()) == sorted(HAND_OVER * 2), "no late alert, and none for docker compose up"
+        raise_max_connections(forge.first, 300)
+        time.sleep(max(until - time.monotonic(), 10))
 
 
-def lose_the_first_machine(site, client):
-    """Returns the acknowledged writes that the second one lacks."""
-    (h1, h2), (_, second) = site.hosts, site.shells
-    site.receiver.messages.clear()
-    with writing(client, "last minute", site.acknowledged):
-        h1.run("ip", "route", "add", "blackhole", h2.address)  # so that something is lost
-    h1.power_off()
+def lose_the_first_machine(forge, receiver):
+    """Returns the acknowledged uploads that the second one's database lacks."""
+    first, second = forge.shells
+    connections = max_connections(first)
+    receiver.messages.clear()
+    with uploading(forge.client(first), "last seconds"):
+        first.host.run("ip", "route", "add", "blackhole", second.host.address)  # so that something is lost
+    first.host.power_off()
     lost_at = time.time()
-    messages = site.receiver.messages
     (message, *_) = wait_until(
-        lambda: [each for each in messages if "promote --accept-loss" in each["message"]],
+        lambda: [each for each in receiver.messages if "promote --accept-loss" in each["message"]],
         deadline=180,
         waiting_for="the message",
     )
     print(f"after {message['received'] - lost_at:.0f} s: {message}")
     assert message["received"] - lost_at < ALERT_SECONDS
-    second.haop("promote", "--accept-loss", answer="y", code=3)
-    survivor = site.start_application(second)
-    lost = site.acknowledged - survivor.read()
+
+    second.haop("promote", "--accept-loss", "--start-application", answer="y", code=3)
+    survivor = forge.await_application(second)
+    ages, opened = {upload: lost_at - at for upload, at in forge.uploads.items()}, survivor.read()
+    print(f"the oldest upload that does not open was {max(ages[each] for each in ages.keys() - opened):.0f} s old")
+    promised = {upload for upload, age in ages.items() if age > COPY_SECONDS}
+    assert [upload for upload in promised if "last minutes" in upload]
+    assert promised - opened == set()
+    assert max_connections(second) == connections
+    assert_only_the_last_password_works(second)
     survivor.write("After the promotion")
     second.haop("backup")
-    return lost
+    return set(forge.uploads) - survivor.listed()
 
 
-def return_the_first_machine(site, client, lost):
-    first, second = site.shells
+def assert_only_the_last_password_works(shell):
+    psql = ("docker", "run", "--rm", "--network=gitea_default", "--entrypoint=psql", IMAGE, "--command=SELECT")
+    passwords = ("of-the-database", "the-second-one", "the-third-one")
+    codes = [shell.attempt(*psql, f"postgresql://gitea:{each}@db").returncode for each in passwords]
+    assert codes == [2, 2, 0]
+
+
+def return_the_first_machine(forge, receiver, lost):
+    first, second = forge.shells
     first.host.start()
     first.attempt("docker", "compose", "start")
-    acknowledged, until = [], time.monotonic() + 30
+    before, until = set(forge.uploads), time.monotonic() + 30
     while time.monotonic() < until:
         with suppress(*FAILURES):
-            client.write(f"On the returned machine {time.monotonic()}")
-            acknowledged.append(1)
+            forge.client(first).write(f"On the returned machine {time.monotonic()}")
         time.sleep(0.1)
-    assert not acknowledged
+    assert set(forge.uploads) == before
     first.await_finding("superseded")
-    wait_until(lambda: "was promoted" in str(site.receiver.messages), deadline=120, waiting_for="its message")
+    wait_until(lambda: "was promoted" in str(receiver.messages), deadline=120, waiting_for="its message")
     reported = first.transcript("follow", "--yes").stderr
-    kept = (first.folder / OLD / re.search(r"their WAL is in (\S+)", reported)[1]).resolve()
+    kept = first.run("realpath", str(first.folder / CLUSTER / re.search(r"their WAL is in (\S+)", reported)[1]))
     print(f"{len(lost)} acknowledged writes are lost")
     commits, inserts = counted(first, kept)
     assert (inserts, int(re.search(r"has (\d+) commits", reported)[1])) == (len(lost), commits)
     assert lost
     assert f": {commits} commits" in second.await_finding("commits-lost")["message"]
-    assert set(on_follower(first, "SELECT title FROM categories").splitlines()) == titles(second)
+    assert rows_on_follower(first) == forge.client(second).listed()
+
+
+def assert_files_turn_around(forge, lost):
+    """The returned machine gets the new upload, and sets aside those that only it has."""
+    first, second = forge.shells
+    only_there = set(forge.uploads) - forge.client(second).read()
+    assert lost <= only_there
+    wait_until(lambda: has_file(first, "After the promotion"), deadline=COPY_SECONDS, pause=1, waiting_for="the copy")
+    folders = wait_until(
+        lambda: first.status()["follow"]["files"]["set_aside"], deadline=60, pause=1, waiting_for="the files' folder"
+    )
+    grep = ("grep", "--recursive", "--no-filename", "--max-count=1", "^During the ")
+    kept = first.run("docker", "exec", container_name(CLUSTER), *grep, *folders)
+    assert only_there - set(kept.splitlines()) == set()
 
 
 def counted(shell, kept):
     """By PostgreSQL's own tool: the commits in that WAL, and its rows for the table of the writes."""
-    _node, timeline, begin, end = (each.replace("_", "/") for each in kept.name.split("-")[:4])
-    table = on_follower(shell, "SELECT pg_relation_filenode('categories')")
+    _node, timeline, begin, end = (each.replace("_", "/") for each in Path(kept).name.split("-")[:4])
+    table = on_follower(shell, "SELECT pg_relation_filenode('attachment')")
     dump = ("--user=0", f"--volume={kept}:/wal:ro", "--entrypoint=pg_waldump", IMAGE, "--path=/wal", "-t", timeline)
     records = shell.attempt("docker", "run", "--rm", *dump, "-s", begin, "-e", end).stdout
     return records.count("desc: COMMIT"), len(re.findall(rf"rmgr: Heap .*desc: INSERT.*/{table} ", records))
-
-
-def start_load(shell):
-    """100 commits a second through `db`, whenever it takes them."""
-    password = re.search(r"POSTGRES_PASSWORD=(\S+)", (shell.folder / COMPOSE_FILE).read_text())[1]
-    pgbench = f"PGPASSWORD={password} pgbench --username=miniflux --host=db --no-vacuum --rate=100 --time=3600"
-    loop = f"echo 'INSERT INTO beats DEFAULT VALUES' >/tmp/f; while :; do {pgbench} -f /tmp/f miniflux; sleep 0.1; done"
-    shell.run("docker", "run", "--detach", "--network=miniflux_default", "--entrypoint=sh", IMAGE, "-c", loop)
-
-
-def seconds_of_pg_basebackup(first, second):
-    """From the primary to the second host, through a plain forwarder."""
-    name, project = first.status()["cluster"], load(first.folder / OLD)
-    config = "listen l\n bind :6000\n timeout connect 9s\n server s db1.replication:5432\n"
-    haproxy = "/opt/haproxy/haproxy --library-path /opt/haproxy/lib /opt/haproxy/program"
-    script = f'printf %s "$0" >/tmp/c; sleep 3; exec {haproxy} -f /tmp/c'
-    proxy = first.run("docker", "inspect", "--format={{.Config.Image}}", f"{name}-endpoint-replica-1")
-    first.run("docker", "run", "-d", "--name=plain", "-p6000:6000", "--entrypoint=sh", proxy, "-c", script, config)
-    first.run("docker", "network", "connect", f"{name}-replication", "plain")
-    time.sleep(5)
-    secrets, begun = project.secrets(), time.monotonic()
-    source = f"host={first.host.address} port=6000 user={secrets.replication_user} sslmode=require connect_timeout=9"
-    backup = ("--entrypoint=pg_basebackup", "--volume=/copy", IMAGE, "-D", "/copy/data", "-c", "fast", "-d", source)
-    second.run("docker", "run", "--name=copy", "--env=PGPASSWORD", *backup, PGPASSWORD=secrets.replication_password)
-    seconds = time.monotonic() - begun
-    second.run("docker", "rm", "--volumes", "copy")
-    return seconds
-
-
-def promote_alone(shell):
-    """Returns the time of the answer."""
-    ours, theirs = pty.openpty()
-    argv = (*shell.host.inside, sys.executable, "-m", "haop", "-C", shell.folder, "promote", "--accept-loss")
-    environment = {name: value for name, value in os.environ.items() if name != "DOCKER_HOST"}
-    with subprocess.Popen(
-        argv, stdin=theirs, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=environment
-    ) as haop:
-        shown = b""
-        while b"[y/N]" not in shown and (piece := haop.stdout.read1()):
-            shown += piece
-        answered_at = time.time()
-        os.write(ours, b"y\n")
-        print((shown + haop.stdout.read()).decode())
-    os.close(ours)
-    os.close(theirs)
-    return answered_at
-
-
-@pytest.mark.soak
-def test_figures_at_5_gb_with_a_round_trip_of_40_ms(site):
-    """All times are those of commits, and the two hosts have one clock."""
-    (h1, h2), (first, second) = site.hosts, site.shells
-    fill = ("docker", "compose", "exec", "-T", "db", "pgbench", "--username=miniflux", "--initialize", "--scale=340")
-    adopt(site, lambda shell: shell.run(*fill, "--init-steps=dtGp", "miniflux"))
-    sql(first, "CREATE TABLE beats (at float8 DEFAULT extract(epoch FROM clock_timestamp()))")
-    h2.run("iptables", "-I", "FORWARD", "-i", "far", "-j", "ACCEPT")  # Docker's rules would drop the delayed packets
-    h2.run("iptables", "-t", "raw", "-I", "PREROUTING", "-i", "far", "-j", "CT", "--notrack")
-    with h2.latency_to(h1, 0.04):
-        plain = seconds_of_pg_basebackup(first, Shell(h2, "/"))
-        clone = float(re.search(r"ok clone the source to db1 +([\d.]+) s", follow(site))[1])
-        print(f"the clone took {clone:.1f} s, pg_basebackup {plain:.1f} s")
-        for shell in site.shells:
-            start_load(shell)
-        time.sleep(10)
-        second.haop("promote", "--yes")
-        gap = float(sql(second, "SELECT max(gap) FROM (SELECT at - lag(at) OVER (ORDER BY at) FROM beats) AS g (gap)"))
-        print(f"the hand-over stopped writes for {gap:.2f} s")
-        time.sleep(10)
-        cut_at = time.time()
-        h2.power_off()
-    answered_at = promote_alone(first)
-    lost = cut_at - float(sql(first, f"SELECT max(at) FROM beats WHERE at < {answered_at}"))
-    wait = float(sql(first, f"SELECT min(at) FROM beats WHERE at > {answered_at}")) - answered_at
-    print(f"the power cut lost {lost:.3f} s of commits; the first write came {wait:.2f} s after the answer")
-    assert (clone <= 1.2 * plain, gap <= 5, lost < 1, wait <= 5) == (True,) * 4

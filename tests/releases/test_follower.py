@@ -1,0 +1,79 @@
+"""An application that 0.3.0 has given a second machine is upgraded, one machine after the other."""
+
+import pytest
+
+from haop.system.waiting import wait_until
+from tests.conftest import require_hosts
+from tests.journeys.forge import has_file, rows_on_follower, two_hosts
+from tests.journeys.owner import Shell
+from tests.releases.versions import released
+
+pytestmark = pytest.mark.timeout(1800)
+
+WITHOUT_FILES = "39f6837"  # the release whose follower copies only the database
+_BUILD_IMAGES = "from tests.journeys.test_without_haop import images; print(*images())"
+
+
+@pytest.fixture
+def forge():
+    require_hosts()
+    with released(WITHOUT_FILES) as release:
+        images = Shell(None, release.root).run(release.python, "-c", _BUILD_IMAGES).split()
+        with two_hosts(images, release.root) as made:
+            yield made
+
+
+@pytest.mark.parametrize("upgraded_first", ["follower", "source"])
+def test_pair_works_with_one_side_upgraded_and_gets_the_files_with_both(forge, upgraded_first):
+    first, second = forge.shells
+    early, late = {"follower": (second, first), "source": (first, second)}[upgraded_first]
+    follow_with_the_release(first, second)
+
+    upgrade(early)
+    hand_over(forge, first, second)
+    hand_over(forge, second, first)
+
+    upgrade(late)
+    get_the_files(forge, first, second)
+
+
+def follow_with_the_release(first, second):
+    first.haop("adopt", "db", "--yes")
+    second.put(first.file(), ".", without=["postgres", "gitea"])
+    Shell(None, "/").run("cp", "--archive", str(first.file("gitea")), str(second.file()))
+    second.haop("follow", first.url, "--yes")
+
+
+def upgrade(shell):
+    """As docs/compatibility.md says."""
+    shell.install()
+    shell.haop("status")
+    shell.haop("up", "--yes")
+
+
+def assert_streams(forge, source, follower):
+    forge.client(source).write(upload := f"Upload {len(forge.uploads)}")
+    wait_until(lambda: upload in rows_on_follower(follower), deadline=60, pause=0.5, waiting_for="the row")
+    source.await_finding(None)
+    follower.await_finding(None)
+    return upload
+
+
+def hand_over(forge, old, new):
+    """As the release's manual says."""
+    assert_streams(forge, old, new)
+    new.haop("promote", "--yes")
+    old.run("docker", "compose", "stop", "app")
+    assert forge.start_application(new).listed() == set(forge.uploads)
+    old.await_finding(None)
+
+
+def get_the_files(forge, source, follower):
+    upload = assert_streams(forge, source, follower)
+    assert not has_file(follower, upload), "an upgrade alone copies nothing"
+    follower.haop("follow", "--files", "--yes")
+    assert has_file(follower, upload)
+
+    forge.client(source).write(last := "Before the last hand-over")
+    follower.haop("promote", "--yes", "--start-application")
+    assert {upload, last} <= forge.await_application(follower).read()
