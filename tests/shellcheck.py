@@ -57,7 +57,7 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
             )
             upgrade = {
                 name: rendering.script(name, spec)
-                for name in ("upgrade.sh", "adoption/adopt.sh", "copy.sh", "diverged.sh")
+                for name in ("upgrade.sh", "adoption/adopt.sh", "copy.sh", "diverged.sh", "last_commit.sh")
             }
             upgrade |= {"endpoint/client.sh": rendering.script("endpoint/client.sh", spec)}
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack() | upgrade

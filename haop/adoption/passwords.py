@@ -5,12 +5,13 @@ haop never writes such a password into `.env`, which is the operator's. It keeps
 """
 
 import json
+import logging
 import re
 import secrets
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -26,13 +27,14 @@ from haop.model.settings import SUPERUSER
 from haop.operations.apply import saved
 from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, connected
-from haop.project import ENV, Edit, env_file
+from haop.project import ENV, Edit, env_file, retired_passwords
 from haop.project.audit import record
 from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
 from haop.system import state_file
 from haop.system.tolerance import tolerated
 from haop.upgrade import databases
 
+_LOG = logging.getLogger(__name__)
 # A password in a URL, or in a connection string of libpq, JDBC or .NET.
 _EMBEDDED = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
 _NAMES_A_SECRET = re.compile(r"(?i)pass|pwd|secret|^$")  # a file of `secrets` has no name here
@@ -107,13 +109,47 @@ def follow(cluster: Cluster, *, may_set: bool) -> None:
 def set_new(cluster: Cluster) -> None:
     """Set the passwords that the operator has changed in `.env`, if the stack has them, too."""
     agreed = _recorded(cluster, AGREED_PASSWORDS)
-    if new := {role: each for role, each in _of_env(cluster).items() if agreed.get(role, each) != each}:
+    of_env = retired_passwords.others(cluster.project, _of_env(cluster))
+    if new := {role: each for role, each in of_env.items() if agreed.get(role, each) != each}:
         held = of_stack(cluster)
         if due := {role: each for role, each in new.items() if each in held}:
             with databases.primary(cluster) as link:
                 _set(cluster, link, due)
             others = {role: each for role, each in cluster.accounts.held_passwords.items() if role not in due}
             _write(cluster, HELD_PASSWORDS, others)
+
+
+def after_promotion(cluster: Cluster, stored: Mapping[str, str], earlier: Mapping[str, Sequence[str]]) -> None:
+    """Write the records anew from the data's verifiers: those from an earlier time as the source would set them back.
+
+    Args:
+        cluster: a follower whose node was promoted.
+        stored: the verifier of each role.
+        earlier: for each role, the passwords that the source's `.env` had before its present one.
+    """
+    of_env = {role: each for role, each in _of_env(cluster).items() if role in stored}
+    before, held, agreed = cluster.accounts.held_passwords, {}, dict(of_env)
+    in_stack = cache(partial(of_stack, cluster))  # it runs Compose, while the application waits
+    for role, password in of_env.items():
+        fits = partial(roles.matches, stored[role], role)
+        known = [password, *earlier[role], *filter(None, [before.get(role)])]
+        if known == [password] and fits(password):
+            continue
+        present = next(filter(fits, (*known, *in_stack())), None)
+        if present and present != password:
+            held[role] = present
+            if present in earlier[role]:
+                agreed[role] = present
+        has_newer = agreed[role] != password and password in in_stack()
+        if not has_newer and present not in in_stack() and any(each in in_stack() for each in known):
+            _LOG.warning(
+                "your application's files here have a password of %s that was retired on the other machine; "
+                "write the present one%s into them, then: docker compose up --detach",
+                role,
+                f", which is in {cluster.project.root / ENV}," if present == password else "",
+            )
+    _write(cluster, HELD_PASSWORDS, held)
+    _write(cluster, AGREED_PASSWORDS, agreed)
 
 
 def _of_env(cluster: Cluster) -> dict[str, str]:
@@ -124,6 +160,7 @@ def _of_env(cluster: Cluster) -> dict[str, str]:
 
 
 def _set(cluster: Cluster, link: BoundedConnection, passwords: Mapping[str, str]) -> None:
+    passwords = retired_passwords.others(cluster.project, passwords)
     if changed := roles.ensure_passwords(link, passwords):
         record(cluster.project, "change passwords", ", ".join(changed))
     agreed = {role: each for role, each in _of_env(cluster).items() if passwords.get(role) == each}

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 
 from haop.cluster import Cluster
-from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
 from haop.postgres.connection import Unanswered
+from haop.project import retired_passwords
 
 # Findings that mean an outage for the application; all finding codes of this module.
 OUTAGE_CODES = frozenset({"application-refused", "application-read-only"})
@@ -22,8 +22,17 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         yield from _role_findings(cluster, primary.name)
 
 
-def refusal_hint(spec: ClusterSpec) -> str:
+def refusal_hint(cluster: Cluster) -> str:
     """What to do if the primary refuses the application's role."""
+    spec = cluster.project.spec
+    if retired_passwords.read(cluster.project).get(spec.owner) == cluster.accounts.application.password:
+        files = "your application's files and haop's .env" if spec.application.service else ".env"
+        restart = "; docker compose up --detach" if spec.application.shares_machine else ""
+        return Hint(
+            f"this machine has only a password that was retired on the other one: write the present one, or a new "
+            f"one, into {files} (DATABASE_PASSWORD); then: haop up{restart}",
+            "up",
+        )
     if spec.application.hosts_endpoint and spec.application.service:  # haop neither sets nor looks for its password
         return Hint(
             "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up", "up"
@@ -42,7 +51,7 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
             code="application-refused",
             severity=Severity.ERROR,
             message=f"{spec.owner} cannot connect to {spec.database} on the primary {primary}: {error.message}",
-            hint=refusal_hint(spec),
+            hint=refusal_hint(cluster),
         )
         return
     if read_only:

@@ -339,14 +339,16 @@ class Containers:
                 self.clock,
             )
 
-    def execute(self, service: str, *argv: str, user: str = "postgres") -> str:
+    def execute(
+        self, service: str, *argv: str, user: str = "postgres", variables: Mapping[str, str] | None = None
+    ) -> str:
         """Run a program in a running container; returns its output. It runs as the files' owner: links are harmless.
 
         Raises:
             HaopError: the program failed.
         """
         with translate_errors(f"run {argv[0]} in {service}"):
-            done = run_inside(self.client, self.id(service), argv, user=user)
+            done = run_inside(self.client, self.id(service), argv, user=user, variables=variables)
         if done.code:
             output = f"{done.out}\n{done.err}".strip()
             raise HaopError(f"{argv[0]} in {service} failed with exit code {done.code}: {output}", output=output)

@@ -12,9 +12,10 @@ from haop.model.settings import SUPERUSER
 from haop.model.status import FULL, Unreachable, no_primary_error
 from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, Login, connected, query
-from haop.project import Project, Secrets
+from haop.project import Project, Secrets, retired_passwords
 from haop.project.audit import record
 from haop.project.records import KNOWN_PASSWORD
+from haop.runtimes.base import Runtime
 from haop.system import state_file
 from haop.system.waiting import wait_until
 
@@ -61,10 +62,11 @@ def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
 def set_passwords(nodes: Nodes, connection: BoundedConnection) -> None:
     """Set changed passwords of `.env`, except the superuser's; that of an adopted application is its feature's."""
     secrets = nodes.secrets
+    owner = retired_passwords.others(nodes.project, {nodes.spec.owner: secrets.database_password})
     changed = roles.ensure_passwords(
         connection,
         {
-            **({} if nodes.spec.application.service else {nodes.spec.owner: secrets.database_password}),
+            **({} if nodes.spec.application.service else owner),
             secrets.replication_user: secrets.replication_password,
             secrets.rewind_user: secrets.rewind_password,
             secrets.monitor_user: secrets.monitor_password,
@@ -136,25 +138,33 @@ def _set_password(nodes: Nodes, node: Unreachable, login: Login, known: Sequence
 
 
 def _reset_password(nodes: Nodes, refusing: Sequence[Unreachable]) -> bool:
-    """Whoever may change the nodes' files, and has the key of their authority, needs no password."""
+    with certified_login(nodes.project, nodes.runtime, nodes.accounts.admin) as login, suppress(DeadlineExceeded):
+        if login:
+            return wait_until(
+                lambda: any(_set_password(nodes, node, login) for node in refusing),
+                deadline=_RELOAD_SECONDS,
+                waiting_for="the primary to accept the certificate",
+            )
+    return False
+
+
+@contextmanager
+def certified_login(project: Project, runtime: Runtime, admin: Login) -> Iterator[Login | None]:
+    """Whoever may change the nodes' files, and has the key of their authority, needs no password. Else None."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
-    admin, tls = replace(nodes.accounts.admin, user=SUPERUSER), nodes.project.authority  # older data lack haop's own
-    if not (nodes.spec.deployment.has_service_network and nodes.project.uses_folder and (tls / "ca.key").exists()):
-        return False
-    login = replace(admin, database="template1", certificate=tls / f"{admin.user}.crt")
-    with ExitStack() as undo, suppress(DeadlineExceeded):
+    tls = project.authority
+    if not (project.spec.deployment.has_service_network and project.uses_folder and (tls / "ca.key").exists()):
+        yield None
+        return
+    # Older data lack haop's own superuser.
+    login = replace(admin, user=SUPERUSER, database="template1", certificate=tls / f"{SUPERUSER}.crt")
+    with ExitStack() as undo:
         for suffix in (".crt", ".key"):
-            undo.callback((tls / f"{admin.user}{suffix}").unlink, missing_ok=True)
-        certificates.issue_client(tls, admin.user)
-        return undo.enter_context(
-            nodes.runtime.first_in_hba(f"hostssl template1 {admin.user} all cert")
-        ) and wait_until(
-            lambda: any(_set_password(nodes, node, login) for node in refusing),
-            deadline=_RELOAD_SECONDS,
-            waiting_for="the primary to accept the certificate",
-        )
-    return False
+            undo.callback((tls / f"{SUPERUSER}{suffix}").unlink, missing_ok=True)
+        certificates.issue_client(tls, SUPERUSER)
+        is_admitted = undo.enter_context(runtime.first_in_hba(f"hostssl template1 {SUPERUSER} all cert"))
+        yield login if is_admitted else None
 
 
 def previous_password(nodes: Nodes, node: Unreachable) -> str | None:

@@ -1,6 +1,6 @@
 """Takes the source's changes of `haop.toml` and `.env` into a follower's files. What differs here on purpose stays."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeAlias
@@ -28,12 +28,26 @@ def note_agreement(project: Project) -> None:
 
 
 def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:
-    if not (base and theirs) or base == theirs:
+    if not (base and theirs):
         return []
-    own = _files(project)
-    keys, wanted = _keys(own[CONFIG]), _wanted(base[CONFIG], own[CONFIG], theirs[CONFIG])
-    names = [".".join(filter(None, key)) for key in keys | wanted if keys.get(key) != wanted.get(key)]
-    return [*names, *_changed_variables(base[ENV], own[ENV], theirs[ENV])]
+    names = [".".join(filter(None, key)) for key in _changed_keys(project, base, theirs)]
+    return [*names, *_changed_variables(_base_variables(project, base, theirs), project.text(ENV), theirs[ENV])]
+
+
+def _changed_keys(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[_Key]:
+    if base == theirs:
+        return []
+    keys, wanted = _keys(project.config), _wanted(base[CONFIG], project.config, theirs[CONFIG])
+    return [key for key in keys | wanted if keys.get(key) != wanted.get(key)]
+
+
+def _base_variables(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> str:
+    """A follower has its source's roles, so their passwords cannot differ on purpose, also not on a former source."""
+    if relation.stage_of(project.records) is not relation.Stage.FOLLOWER:
+        return base[ENV]
+    own, wanted = env_file.values(project.text(ENV)), env_file.values(theirs[ENV])
+    keys = [key for key in wanted if stored.is_role_password(key) and own.get(key) != wanted[key]]
+    return env_file.with_values_of(base[ENV], project.text(ENV), keys)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +55,17 @@ class Pending:
     """These changes, as edits."""
 
     names: list[str]
+    parts: list[str]  # of haop.toml that can be taken alone: each setting of PostgreSQL, and each other table
     variables: Edit
-    settings: Edit
+    base: Mapping[str, str] = field(repr=False)
     theirs: Mapping[str, str] = field(repr=False)
 
+    def settings(self, parts: Collection[str]) -> Edit:
+        skipped = {*self.parts} - {*parts}
+        return Edit(CONFIG, partial(merged, self.base[CONFIG], theirs=self.theirs[CONFIG], skipped=skipped))
+
     def note_applied(self, project: Project) -> None:
+        stored.note_earlier_passwords(project.records, relation.BASE, self.theirs)
         stored.write(project.records, relation.BASE, self.theirs)
 
 
@@ -54,18 +74,26 @@ def pending(project: Project) -> Pending | None:
     base, theirs = (stored.read(project.records, name) for name in (relation.BASE, relation.THEIRS))
     if not (names := _changes(project, base, theirs)):
         return None
-    variables = Edit(ENV, partial(merged_variables, base[ENV], theirs=theirs[ENV]))
-    return Pending(names, variables, Edit(CONFIG, partial(merged, base[CONFIG], theirs=theirs[CONFIG])), theirs)
+    parts = dict.fromkeys(filter(None, map(_part, _changed_keys(project, base, theirs))))
+    variables = Edit(ENV, partial(merged_variables, _base_variables(project, base, theirs), theirs=theirs[ENV]))
+    return Pending(names, [*parts], variables, base, theirs)
 
 
-def merged(base: str, own: str, theirs: str) -> str:
-    """This machine's `haop.toml`, with what the other one has changed since `base`.
+def _part(key: _Key) -> str | None:
+    table, name = key
+    if table.startswith("postgres."):
+        return f"{table}.{name}" if name else None
+    return table or name
+
+
+def merged(base: str, own: str, theirs: str, skipped: Collection[str] = ()) -> str:
+    """This machine's `haop.toml`, with what the other one has changed since `base`, except in the `skipped` parts.
 
     Raises:
         Refused: the text cannot be edited.
     """
     document: dict[str, Any] = {}
-    for (name, key), value in _wanted(base, own, theirs).items():
+    for (name, key), value in _wanted(base, own, theirs, skipped=skipped).items():
         table = document
         for part in filter(None, name.split(".")):
             table = table.setdefault(part, {})
@@ -84,11 +112,11 @@ def _changed_variables(*texts: str) -> list[str]:
     return [key for key in base | theirs if key != "CLUSTER_ID" and base.get(key) == own.get(key) != theirs.get(key)]
 
 
-def _wanted(*texts: str) -> dict[_Key, Any]:
+def _wanted(*texts: str, skipped: Collection[str] = ()) -> dict[_Key, Any]:
     base, own, theirs = map(_keys, texts)
 
     def value(key: _Key) -> Any:
-        is_own = key in _OWN or key[0] == TABLE or own.get(key) != base.get(key)
+        is_own = key in _OWN or key[0] == TABLE or own.get(key) != base.get(key) or _part(key) in skipped
         return (own if is_own else theirs).get(key)
 
     found = {key: each for key in own | theirs if (each := value(key)) is not None}
@@ -110,7 +138,3 @@ def _flattened(table: Mapping[str, Any], name: str) -> Iterator[tuple[_Key, Any]
             yield from _flattened(value, f"{name}.{key}" if name else key)
         else:
             yield (name, key), value
-
-
-def _files(project: Project) -> dict[str, str]:
-    return {name: project.text(name) for name in (CONFIG, ENV)}

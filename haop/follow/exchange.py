@@ -7,14 +7,16 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from haop.errors import HaopError, Refused
-from haop.follow import channel, roles, stored
+from haop.follow import channel, roles, running_promotion, stored
 from haop.follow.config import SETTINGS
 from haop.follow.servers import Node, Servers
 from haop.model import settings as session
+from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.postgres.connection import Login
@@ -48,7 +50,7 @@ class Exchange:
         if not own.stage.claims_writes:
             return "fenced"
         has_waited = self._met_at >= self._started_at or time.monotonic() - self._started_at > BOOT_SECONDS
-        return "source" if has_waited or own.is_ended or own.stage is Stage.PROMOTING else "undecided"
+        return "source" if has_waited or own.is_ended or running_promotion.exists(self._records) else "undecided"
 
     def own(self) -> Relation:
         if not (found := relation.read(self._records)):
@@ -64,7 +66,7 @@ class Exchange:
             ca=self._secrets / "ca.crt",
             session=session.superuser_settings(POSTGRES_VERSIONS[0]),
         )
-        self._node = self._servers.observe(settings["nodes"], login, self.own())
+        self._node = self._servers.observe(settings["nodes"], partial(self._logins, login), self.own())
         self._observed_at = time.monotonic()
         return self._node
 
@@ -99,6 +101,15 @@ class Exchange:
             if now.theirs and "copy_container" not in self._settings():
                 now = replace(now, theirs=replace(now.theirs, files=None))
             relation.write_contact(self._records, replace(now, peer=self.own().peer))
+
+    def _logins(self, applied: Login) -> list[Login]:
+        """A follower's node has the password that it has last replayed."""
+        if not self.own().stage.has_one_node:
+            return [applied]
+        key = ADMIN_KEY if applied.user == ADMIN else "POSTGRES_PASSWORD"
+        newest = stored.variables(self._records, relation.THEIRS).get(key, applied.password)
+        passwords = (newest, applied.password, *stored.earlier_passwords(self._records).get(key, ()))
+        return [replace(applied, password=each) for each in dict.fromkeys(passwords)]
 
     def _settings(self) -> dict[str, Any]:
         return dict(json.loads((self._secrets / SETTINGS).read_bytes()))
@@ -146,6 +157,8 @@ class Exchange:
         self._met_at = time.monotonic()
         with suppress(OSError), self._lock:
             if message["files"]:
+                if own.stage is Stage.FOLLOWER:
+                    stored.note_earlier_passwords(self._records, relation.THEIRS, message["files"])
                 stored.write(self._records, relation.THEIRS, message["files"])
             if (own.stage, theirs.stage) == (Stage.SOURCE, Stage.FOLLOWER):  # for the day on which it follows that one
                 stored.write(self._records, relation.BASE, stored.read(self._records, relation.THEIRS))

@@ -28,7 +28,7 @@ def findings(own: Relation, contact: Contact | None, now: float, first_node: str
     """Of a source or a follower; `unfinished.py` has the stages between them."""
     follows = own.stage is Stage.FOLLOWER
     if own.is_ended and follows:
-        message = f"this cluster no longer follows {own.peer}; {last_commit(contact)}"
+        message = f"this cluster no longer follows {own.peer}; {last_commit(contact.last_commit if contact else None)}"
         hint = f"to follow again: {follow_command(own)}; to delete its data: haop down --volumes"
         yield Finding(code="follower-ended", severity=Severity.WARNING, message=message, hint=hint)
     elif own.is_ended or not (follows or own.stage is Stage.SOURCE):
@@ -72,9 +72,9 @@ def follow_command(own: Relation) -> str:
     return "haop follow" if own.url else f"haop follow ssh://USER@{own.peer}/FOLDER"
 
 
-def last_commit(contact: Contact | None) -> str:
-    if contact and contact.last_commit:
-        return f"the last commit here is of {moment(contact.last_commit)}"
+def last_commit(at: float | None) -> str:
+    if at:
+        return f"the last commit here is of {moment(at)}"
     return "it has replayed no commit since it was cloned"
 
 
@@ -99,7 +99,7 @@ def _silent_source(own: Relation, contact: Contact) -> Finding:
     return Finding(
         code="source-silent",
         severity=Severity.ERROR,
-        message=f"{_silence(own, contact)}; {last_commit(contact)}{files}",
+        message=f"{_silence(own, contact)}; {last_commit(contact.last_commit)}{files}",
         hint=f"if your application still works, check the network; if {own.peer} is lost, make sure that it is off; "
         f"then on the follower, in its folder: {ACCEPT_LOSS}",
     )

@@ -64,7 +64,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
         for feature in features(of_follower=True):
             feature.after_up(cluster, progress)
         with progress.step(f"wait for {name} to stream"):
-            await_contact(project, _is_settled)
+            await_contact(project, is_settled)
         if cluster.engine.observe().standbys:
             primary_setup.remember(project, cluster.secrets)
             data_version.remember(project)
@@ -79,7 +79,7 @@ def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str
     """Apply the configuration, and start the link. Returns the cluster with it, and its outdated running services."""
     if changes := configuration.pending(cluster.project):
         with progress.step(f"take over from the source: {', '.join(changes.names)}"):
-            cluster = cluster.edited(changes.variables, changes.settings)
+            cluster = cluster.edited(changes.variables, changes.settings(changes.parts))
     cluster = placement.for_up(cluster, progress)
     project, runtime, hooks = cluster.project, cluster.runtime, features(of_follower=True)
     for feature in hooks:
@@ -97,9 +97,14 @@ def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str
         runtime.create({name: services[name]}, progress.step)
     for feature in hooks:
         feature.before_start(cluster, ())
-    for archive in archives(project.whole.spec.sidecars).values():  # a promotion must not wait for it
-        helpers.ensure_folder(runtime.containers(archive.name), node_image(project.spec), archive.repository)
+    create_repositories(cluster)  # a promotion must not wait for them
     return cluster, outdated
+
+
+def create_repositories(cluster: Cluster) -> None:
+    spec = cluster.project.whole.spec
+    for archive in archives(spec.sidecars).values():
+        helpers.ensure_folder(cluster.runtime.containers(archive.name), node_image(spec), archive.repository)
 
 
 def plan_rebuild(cluster: Cluster, node: str) -> str:
@@ -150,7 +155,7 @@ def await_contact(project: Project, is_enough: Callable[[Contact], bool], second
         wait_until(has_come, deadline=seconds, pause=INTERVAL_SECONDS / 20, waiting_for="the link", progress=replay)
 
 
-def _is_settled(contact: Contact) -> bool:
+def is_settled(contact: Contact) -> bool:
     """Whether the node streams and has caught up, or waiting cannot help."""
     here, there = contact.own.position, contact.theirs and contact.theirs.position
     if contact.own.is_ended or (contact.is_silent and contact.problem):

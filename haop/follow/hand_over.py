@@ -12,6 +12,7 @@ from haop.follow.application import lease
 from haop.follow.findings import ACCEPT_LOSS
 from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask
 from haop.model.lsn import Lsn
+from haop.model.service import State
 from haop.system.dialogue import Operator
 from haop.system.waiting import meanwhile, wait_until
 
@@ -39,10 +40,23 @@ class HandOver:
         cluster, name = self._cluster, self._cluster.project.spec.nodes[0].name
         with self._operator.step(f"checkpoint on {self._peer}; catch up"):
             answer = self._ask("prepare", _STOP_SECONDS, must_follow=self._is_planned)
+            if answer["primary"]:
+                self._await_stream(Lsn.parse(answer["lsn"]))
             if answer["primary"] and cluster.engine.observe().streams(name, from_elsewhere=True):
                 follower.engine_of(cluster).await_final_record(Lsn.parse(answer["lsn"]))
                 cluster.engine.await_replay(Lsn.parse(answer["lsn"]))
         return bool(answer["primary"])
+
+    def _await_stream(self, position: Lsn) -> None:
+        """On its way there the node may restart for a setting, and refuse haop until it has replayed a password."""
+        cluster, name = self._cluster, self._cluster.project.spec.nodes[0].name
+        found = cluster.engine.observe()
+        if found.streams(name, from_elsewhere=True) and found.standbys[0].server.lsn >= position:
+            return
+        if self._is_planned or found.nodes[0].service.state is State.RUNNING:
+            follower.await_contact(cluster.project, follower.is_settled)
+        if self._is_planned and not cluster.engine.observe().streams(name, from_elsewhere=True):
+            raise HaopError(f"{name} does not stream from {self._peer}", hint="see why: haop status")
 
     @contextmanager
     def _application_stopped(self) -> Iterator[None]:

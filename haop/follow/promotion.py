@@ -9,20 +9,20 @@ from dataclasses import dataclass, replace
 
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.follow import configuration, findings, follower
+from haop.follow import findings, first_node, follower, last_changes, running_promotion
 from haop.follow.hand_over import HandOver
-from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask
+from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, require_still_silent
 from haop.follow.serving import Serving
 from haop.model.config.sidecar import LINK
+from haop.model.config.spec import ClusterSpec
 from haop.model.service import State
 from haop.operations import outage, status, up
 from haop.operations.apply import apply
-from haop.project import Project, config_file, intent, losses, relation, replacement
+from haop.project import Project, config_file, intent, load, losses, relation, replacement
 from haop.project.audit import audited
 from haop.project.relation import Contact, Relation, Stage
 from haop.system.dialogue import Operator
 from haop.system.progress import NO_PROGRESS, Progress
-from haop.system.tolerance import tolerated
 
 COMMAND = "promote"
 
@@ -41,9 +41,17 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> Promoted:
     Raises:
         HaopError: a step failed; its hint leads on.
     """
-    stops_source = chosen.way in {Way.PLANNED, Way.FENCING}
-    with _Outage(cluster, chosen, progress).ended_on_error() if stops_source else nullcontext():
-        return _run(cluster, chosen, progress)
+    project, stops_source = cluster.project, chosen.way in {Way.PLANNED, Way.FENCING}
+    is_source = relation.stage_of(project.records) is Stage.SOURCE
+    if project.spec.follows or (is_source and _was_follower(project)):
+        cluster = last_changes.take(cluster, progress)
+    if chosen.way is Way.ALONE and cluster.project is not project:  # that took a while
+        require_still_silent(cluster)
+    with (
+        running_promotion.announced(project.records) if project.spec.follows else nullcontext(),
+        _Outage(cluster, chosen, progress).ended_on_error() if stops_source else nullcontext(),
+    ):
+        return _run(cluster, chosen, progress, project.whole.spec)
 
 
 class _Outage(outage.Outage):
@@ -61,7 +69,8 @@ class _Outage(outage.Outage):
 
     def start(self) -> None:
         chosen = self._chosen if self._follows() else replace(self._chosen, way=Way.RESUME)
-        if failure := _run(self.cluster, chosen, self._operator).failure:
+        cluster = Cluster.of(load(self.project.root))  # the first attempt may have applied other passwords
+        if failure := _run(cluster, chosen, self._operator, self.project.whole.spec).failure:
             raise failure
 
     def result(self) -> str:
@@ -75,31 +84,31 @@ class _Outage(outage.Outage):
         return relation.stage_of(self.project.records) is Stage.FOLLOWER
 
 
-def _run(cluster: Cluster, chosen: Plan, progress: Operator) -> Promoted:
-    project, newer = cluster.project, cluster
+def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec) -> Promoted:
+    """`before`: without the source's last changes."""
+    project = cluster.project
     serving = Serving(project, chosen, progress)
     serving.record_consent()
     is_source = relation.stage_of(project.records) is Stage.SOURCE
-    if chosen.way is not Way.TAKE_BACK and (not is_source or _was_follower(project)):
-        newer = _with_last_changes(cluster, progress)
     if not is_source:
         with audited(project, COMMAND) as outcome:
             if chosen.way is Way.TAKE_BACK:
                 _take_back(cluster, chosen)
             else:
-                # The node has the passwords that it has replayed, which may be either.
-                reachable = cluster if newer is cluster or cluster.engine.observe().standbys else newer
-                _promote(reachable, chosen, serving, progress)
-                _become_source(Cluster.of(project.whole))
+                cluster = _promote(cluster, chosen, serving, progress)
+                _become_source(Cluster.of(cluster.project.whole))
             own = relation.read(project.records)
             outcome.detail = f"took the writes from {chosen.peer}"
             outcome.loss = "nothing" if own and own.is_lossless else f"the commits that only {chosen.peer} has"
-    cluster = newer.in_its_role()
+    cluster = cluster.in_its_role()
     config_file.save_edits(cluster.project)  # `haop up` may have to complete it
     is_unfinished = (replaced := replacement.read(project)) is not None and replaced.is_interrupted
     _reinstate_primary(cluster, progress)
     is_served = serving.serve(cluster)
-    assessment = up.up(cluster, progress, lambda _plan: is_unfinished and not is_served)
+    cluster = last_changes.without_unfit_sidecars(cluster, before, progress)
+    # The data may need a limit that the source had raised by ALTER SYSTEM, as for a prepared transaction.
+    may_restart = is_unfinished and not is_served
+    assessment = up.up(cluster, progress, lambda _plan: may_restart and not cluster.engine.pending().lowers)
     serving.serve(cluster)
     serving.verify()
     if chosen.way is Way.PLANNED:
@@ -150,22 +159,8 @@ def _was_follower(project: Project) -> bool:
     return bool(replaced and replaced.by == COMMAND and replaced.is_interrupted and not intent.read(project))
 
 
-def _with_last_changes(cluster: Cluster, progress: Progress) -> Cluster:
-    """Settings that do not work here must not prevent the promotion, nor lose the source's passwords."""
-    if not (changes := configuration.pending(cluster.project)):
-        return cluster
-    with progress.step(f"take over from the source: {', '.join(changes.names)}"):
-        with tolerated("going on without the source's last settings", Refused):
-            return cluster.edited(changes.variables, changes.settings)
-        with tolerated("going on without the source's last passwords", Refused):
-            return cluster.edited(changes.variables)
-    return cluster
-
-
-def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operator) -> None:
-    project, engine = cluster.project, follower.engine_of(cluster)
-    # Only a follower's contact has the time of its last commit, and a source that answers may still send later ones.
-    contact = relation.contact(project.records) if chosen.way is Way.ALONE else None
+def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operator) -> Cluster:
+    project = cluster.project
     if chosen.way in {Way.PLANNED, Way.FENCING}:
         is_lossless = HandOver(cluster, chosen, progress).run(serving.prepare)
         _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=is_lossless)
@@ -176,13 +171,14 @@ def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operato
     with progress.step(f"promote {project.spec.nodes[0].name}"):
         if cluster.runtime.state(LINK).state is not State.RUNNING:  # the node asks it for its role
             cluster.runtime.start(cluster.sidecar(LINK))
-        engine.promote_follower(is_lossless=own.is_lossless)
+        cluster = first_node.promote(cluster, is_lossless=own.is_lossless)
     if own.awaits_divergence and (primary := cluster.engine.observe().primary):
         fork = primary.server.forks[-1] if primary.server.forks else None
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
-        since = f", and has the commits up to {findings.moment(at)}" if (at := contact and contact.last_commit) else ""
+        since = f", and has the commits up to {findings.moment(at)}" if (at := chosen.last_commit) else ""
         why = relation.PROMOTED_ALONE + since
         losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
+    return cluster
 
 
 def _become_source(whole: Cluster) -> None:

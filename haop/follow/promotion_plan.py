@@ -9,13 +9,14 @@ from typing import Any
 from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, Refused
-from haop.follow import channel, findings
+from haop.follow import channel, findings, follower, last_commit
 from haop.follow.application import places, starting, stopping
 from haop.follow.application.findings import edited
 from haop.follow.config import link_of
 from haop.follow.findings import ACCEPT_LOSS
+from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint, only_up
-from haop.model.service import Endpoint
+from haop.model.service import Endpoint, State
 from haop.model.status import Reachable
 from haop.operations import wishes
 from haop.project import Project, copied_files, data_version, relation
@@ -43,6 +44,7 @@ class Plan:
     needs_word: bool = False  # the other machine does not answer, so only the operator can know that it is off
     term: int = 0  # as it was when the plan was made
     services: tuple[str, ...] | None = None  # of the application, that ran; None: unknown, as with a source of 0.3.0
+    last_commit: float | None = None  # here, if the source is silent; one that answers may still send later ones
     starts_application: bool = False
     next_term: int = 0  # in which it starts
 
@@ -80,7 +82,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     try:
         answer = ask(project, {"ask": "check", "must_follow": not accept_loss}, CHECK_SECONDS)
     except ConnectionFailed as error:
-        return _plan_alone(project, own, error.message, accept_loss=accept_loss)
+        return _plan_alone(cluster, own, error.message, accept_loss=accept_loss)
     except Refused as error:
         raise Refused(
             error.message,
@@ -91,7 +93,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     lines = [f"{own.peer} stops, and then follows this machine; no commit is lost"]
     if obstacle:
         lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
-        lines.append(findings.last_commit(relation.contact(project.records)))
+        lines.append(findings.last_commit(last_commit.find(cluster)))
         lines += _time_of_files(project, own)
     lines += [*answer.get("warnings", ()), *_edited_files(project, own.term)]
     way = Way.FENCING if accept_loss else Way.PLANNED
@@ -191,19 +193,28 @@ def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Ref
     server = node.server if isinstance(node, Reachable) else None
     if server and server.receiver == "streaming" and server.system_identifier == answer["system"]:
         return None
+    if node.service.state is State.RUNNING or node.service.is_restarting:
+        # Only the link knows the source's last passwords, and the node may be restarting for a setting.
+        follower.await_contact(cluster.project, follower.is_settled)
+        contact = relation.contact(cluster.project.records)
+        here = contact.own.position if contact else None
+        is_fresh = cluster.runtime.state(LINK).state is State.RUNNING
+        if is_fresh and here and here.is_streaming and here.system == answer["system"]:
+            return None
     return Refused(f"{node.name} does not stream from {own.peer}", hint=f"see why: haop status; {anyway}")
 
 
-def _plan_alone(project: Project, own: Relation, why: str, *, accept_loss: bool) -> Plan:
+def _plan_alone(cluster: Cluster, own: Relation, why: str, *, accept_loss: bool) -> Plan:
+    project, last = cluster.project, last_commit.find(cluster)
     contact = relation.contact(project.records)
-    facts = [f"{own.peer} does not answer ({why})", findings.last_commit(contact)]
+    facts = [f"{own.peer} does not answer ({why})", findings.last_commit(last)]
     facts += _time_of_files(project, own)
     facts += [f"the last contact was at {findings.moment(contact.seen_at)}"] if contact and contact.theirs else []
     if not accept_loss:
         hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
         raise Refused("; ".join(facts), hint=hint)
     facts += _edited_files(project, own.term)
-    return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term)
+    return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term, last_commit=last)
 
 
 def _time_of_files(project: Project, own: Relation) -> Iterator[str]:

@@ -1,9 +1,9 @@
 """The link's sessions on the nodes of its own machine: their positions, and the follower's slot."""
 
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -53,11 +53,11 @@ class Servers:
         self._pool = ThreadPoolExecutor(thread_name_prefix="node")
         self._lock = threading.Lock()
 
-    def observe(self, names: Sequence[str], login: Login, own: Relation) -> Node | None:
+    def observe(self, names: Sequence[str], logins: Callable[[], list[Login]], own: Relation) -> Node | None:
         """The primary, or the node of a follower; None if it does not answer. Also brings the slots into order."""
         with self._lock:
             asked = names[:1] if own.stage.has_one_node else () if own.stage is Stage.YIELDED else names
-            nodes = [*filter(None, self._pool.map(lambda name: self._ask(name, login), asked))]
+            nodes = [*filter(None, self._pool.map(lambda name: self._ask(name, logins), asked))]
             if own.stage is Stage.SUPERSEDED:
                 for node in nodes:
                     with self._session(node.name) as session:
@@ -77,15 +77,23 @@ class Servers:
                     _tend_slot(session, node, primary, is_ended=own.is_ended)
             return primary
 
-    def _ask(self, name: str, login: Login) -> Node | None:
+    def _ask(self, name: str, logins: Callable[[], list[Login]]) -> Node | None:
         if name not in self._sessions:
-            with suppress(psycopg.Error):
-                self._sessions[name] = open_connection(address(name), login, name="haop-link")
+            self._connect(name, logins())
         if name in self._sessions:
             with self._session(name) as session, session.cursor(row_factory=dict_row) as cursor:
                 row = cursor.execute(query("node")).fetchall()[0]
                 return _node(name, row | cursor.execute(query("follow/link"), {"follower": FOLLOWER}).fetchall()[0])
         return None
+
+    def _connect(self, name: str, logins: Sequence[Login]) -> None:
+        for login in logins:
+            try:
+                self._sessions[name] = open_connection(address(name), login, name="haop-link")
+            except psycopg.Error as error:
+                if error.pgconn and error.pgconn.used_password:
+                    continue
+            return
 
     @contextmanager
     def _session(self, name: str) -> Iterator[BoundedConnection]:

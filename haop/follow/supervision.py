@@ -4,6 +4,7 @@ import json
 import logging
 import socket
 import threading
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
@@ -12,7 +13,7 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
-from haop.follow import announcement, channel, configuration, divergence
+from haop.follow import announcement, channel, configuration, divergence, passwords
 from haop.follow.application import stopping
 from haop.follow.application.lease import Lease
 from haop.follow.follower import stop_resting
@@ -31,12 +32,14 @@ from haop.unreplicated.survey import survey
 
 _LOG = logging.getLogger("haop.guard")
 _PAUSE_SECONDS, _ACTION_SECONDS = 0.5, 10.0
+_LEND_SECONDS = 4.0
 _LOGICAL_SLOTS = "FROM pg_replication_slots WHERE slot_type = 'logical'"
 
 
 def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set; set it if the cluster has another role than that with which the guard started."""
     project, settled, kept = cluster.project, None, None
+    lent_at = 0.0
     (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
     with closing(socket.socket(socket.AF_UNIX)) as listener, closing(Lease(project)) as lease:
         listener.bind(str(path))
@@ -51,6 +54,10 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
             if own.stage is Stage.FOLLOWER:
                 with suppress(OSError):
                     configuration.note_agreement(project)
+                if time.monotonic() - lent_at > _LEND_SECONDS:
+                    lent_at = time.monotonic()
+                    with tolerated("the node may lack the source's passwords", HaopError, OSError):
+                        passwords.lend_to_node(cluster)
             lease.tend(own.stage)
             announcement.renew(project)
             if own.stage.has_one_node != project.spec.follows:

@@ -20,7 +20,7 @@ from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus, no_primary_error
 from haop.postgres import declared, replication, roles
 from haop.postgres.connection import BoundedConnection, connected
-from haop.project import CONFIG, ENV
+from haop.project import CONFIG, ENV, retired_passwords
 from haop.project.audit import record
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -91,6 +91,7 @@ def _session(cluster: Cluster, primary: Endpoint, database: str, **settings: str
 def _set_passwords(cluster: Cluster, link: BoundedConnection) -> None:
     """Before any refusal: a copy must not keep the passwords of production."""
     powerful, passwords = declared.roles(link), cluster.accounts.passwords(cluster.project.spec.roles)
+    passwords = retired_passwords.others(cluster.project, passwords)
     ordinary = {role: password for role, password in passwords.items() if not powerful.get(role)}
     if changed := roles.ensure_passwords(link, ordinary):
         record(cluster.project, "change passwords", ", ".join(changed))

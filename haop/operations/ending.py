@@ -124,7 +124,7 @@ def _routes(cluster: Cluster) -> Iterable[routes.Route]:
         code="application-refused",
         severity=Severity.ERROR,
         message=f"{spec.owner} cannot write to {spec.database} on the primary {primary.name}",
-        hint=access.refusal_hint(spec),
+        hint=access.refusal_hint(cluster),
     )
     yield routes.Route(address=primary.endpoint, failure=failure)
     for feature in features():

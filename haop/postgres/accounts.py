@@ -26,11 +26,12 @@ class Accounts:
         self._authority = project.tls / "ca.crt"
         self._project = project
         self.sessions = Sessions()  # the superuser's
+        self.certified: Login | None = None  # stands in for `admin` while the servers admit its certificate
 
     @property
     def admin(self) -> Login:
         """The superuser that is reserved for haop."""
-        return Login(
+        return self.certified or Login(
             user=self._secrets.admin_user,
             password=self._secrets.admin_password,
             ca=self._authority if self._authority.exists() else None,

@@ -23,6 +23,7 @@ APPLIED = "applied"
 KNOWN_PASSWORD = "secrets/superuser_password"  # noqa: S105 - the name of a file
 HELD_PASSWORDS = "secrets/held_passwords.json"
 AGREED_PASSWORDS = "secrets/agreed_passwords.json"  # the last ones that both `.env` and an adopted database had
+RETIRED_PASSWORDS = "secrets/retired_passwords.json"
 DATA_VERSION = "data-version"
 ADOPTION, ARRIVAL, DEPARTURE = "adopt.json", "arriving.json", "moved.json"
 _MIRRORED = (
@@ -34,7 +35,7 @@ _GATHERING, _GATHERED = "gathering", "gathered"  # in the home: during the move,
 _LINKED = (APPLIED, "drills", event_log.NAME, "guard", "losses", "salvage")
 _OTHERS = (
     f"{event_log.NAME}.1", f"{event_log.NAME}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
-    DATA_VERSION, "link", "open.json", "replaced.json", "restoring",
+    DATA_VERSION, RETIRED_PASSWORDS, "link", "open.json", "replaced.json", "restoring",
     "trends.json", "upgrade.json", "upgrade-minor.json",
 )  # fmt: skip
 _LOCKS = {"lock", "acting", "promotion-held"}  # in `guard`: a lock belongs to its file

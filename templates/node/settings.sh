@@ -26,23 +26,40 @@ follow() {  # data directory
     : >"$1/standby.signal"
 }
 
+# Prints the control file. Each start replays from the last restartpoint, where a setting may have been higher than it is
+# now. So with another machine, whose settings change unasked, the values of all starts from that point follow.
+required_settings() {  # data directory
+    control=$("${bin}pg_controldata" -D "$1") || return 0
+    printf '%s\n' "$control"
+    if [ -z "$link" ]; then return; fi
+    seen=$HAOP_CLUSTER/settings_$HAOP_NODE
+    if grep -qsxF "$(printf '%s\n' "$control" | grep 'REDO location')" "$seen"; then
+        cat "$seen"
+        control=$(printf '%s\n' "$control" | cat - "$seen")
+    fi
+    printf '%s\n' "$control" | grep -e '^max_' -e 'REDO location' | sort -u >"$seen" || true
+}
+
 # A standby refuses to start if one of these settings is lower than it was on the primary; its control file has the
 # primary's values. Sets raised, the options for the command line, and raised_note, a text for the logged decision.
 raise_settings() {  # data directory
     raised='' raised_note=''
+    limits=''  # what the server starts with, for watch_settings
     while read -r name minimum configured; do
         if [ -z "$name" ]; then continue; fi
+        if [ "$minimum" = enough ]; then limits="$limits $name=$configured"; continue; fi
+        limits="$limits $name=$minimum"
         raised="$raised $name=$minimum"
         raised_note="$raised_note; $name = $minimum as on the primary, haop.toml says $configured"
     done <<SETTINGS
-$({ "${bin}pg_controldata" -D "$1"; cat "$(config_of "$1")" "$HAOP_STACK/postgresql.conf" "$1/postgresql.auto.conf"; } |
+$({ required_settings "$1"; cat "$(config_of "$1")" "$HAOP_STACK/postgresql.conf" "$1/postgresql.auto.conf"; } |
     awk -v locks="$default_max_locks" '
     BEGIN {
         asked["max_connections"] = 100; asked["max_worker_processes"] = 8; asked["max_wal_senders"] = 10
         asked["max_prepared_transactions"] = 0; asked["max_locks_per_transaction"] = locks
     }
-    /^max_[a-z_]* setting:/ { sub(/xact/, "transaction", $1); had[$1] = $3; next }
+    /^max_[a-z_]* setting:/ { sub(/xact/, "transaction", $1); if ($3 + 0 > had[$1] + 0) had[$1] = $3; next }
     { gsub(/[=\047]/, " "); if (tolower($1) in asked) asked[tolower($1)] = $2 }
-    END { for (name in asked) if (had[name] + 0 > asked[name] + 0) print name, had[name], asked[name] }')
+    END { for (name in asked) print name, (had[name] + 0 > asked[name] + 0 ? had[name] : "enough"), asked[name] }')
 SETTINGS
 }

@@ -93,7 +93,6 @@ def test_new_passwords_and_settings_need_one_command(pair):
     text = toml_text.with_key(project.config, "postgres.parameters", "max_locks_per_transaction", "300")
     (project.root / "haop.toml").write_text(text)
     pair.first.haop("up", "--yes")
-    assert "haop up" in pair.first.await_finding("follower-broken")["hint"]
     mend(pair.second, "follower-outdated")
     assert pair.second.cluster.secrets.database_password == "new-DATABASE_PASSWORD"
     assert support.sql(pair.second.cluster, "db1", "SHOW max_locks_per_transaction") == [("300",)]

@@ -3,7 +3,7 @@
 from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.streaming import recovery
 from haop.engines.streaming.members import Members
-from haop.errors import HaopError
+from haop.errors import ConnectionFailed, HaopError
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import FULL, Reachable
@@ -13,6 +13,8 @@ from haop.system.waiting import WorkProbe, wait_until
 
 # The lost cluster may have had failovers that this node has not seen. Two timelines with one number cannot be rewound.
 _UNSEEN_TIMELINES = 4
+# A server ends where its WAL raises a setting above its own, and the node script starts the next one with that value.
+_STARTS = 6
 
 
 def start(members: Members, cloning: WorkProbe, *, rebuild: bool) -> None:
@@ -43,7 +45,10 @@ def start(members: Members, cloning: WorkProbe, *, rebuild: bool) -> None:
 def promote(members: Members, *, is_lossless: bool) -> None:
     """Make the node the primary, with whatever WAL it has. Safe to repeat."""
     name = members.spec.nodes[0].name
-    if not isinstance(members.observe().node(name), Reachable):
+    node = members.observe().node(name)
+    if is_paused := isinstance(node, Reachable) and node.server.replay_paused:
+        members.runtime.stop(name)  # if that is for a setting, the promotion would make it crash
+    if is_paused or not isinstance(node, Reachable):
         members.runtime.resume(name)
         if members.runtime.state(name).fenced:
             members.runtime.stop(name)  # its script waits for the other cluster, or clones it
@@ -52,9 +57,10 @@ def promote(members: Members, *, is_lossless: bool) -> None:
         _run(members, name, list)
     status = members.observe()
     if not isinstance(node := status.node(name), Reachable):
-        raise HaopError(f"{name} does not answer: {node.reason}", hint=f"haop logs --node {name}")
+        raise ConnectionFailed(f"{name} does not answer: {node.reason}", hint=f"haop logs --node {name}")
     if node.server.role is Role.PRIMARY:
         members.promotions.settle(name)
+        members.clean_up_promotion(name)
         return
     if not is_lossless:
         members.promotions.begin(name, members.promotions.highest_timeline(status) + _UNSEEN_TIMELINES)
@@ -67,10 +73,17 @@ def promote(members: Members, *, is_lossless: bool) -> None:
 
 
 def _run(members: Members, name: str, cloning: WorkProbe) -> None:
+    starts, is_rebuild = 1, members.data.rebuilding(name)
+
     def runs() -> bool:
+        nonlocal starts
         node = members.observe().node(name)
         if node.service.state in {State.STOPPED, State.ABSENT}:
-            raise HaopError(f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}")
+            if starts == _STARTS or is_rebuild or node.service.fenced or members.role_on_disk(name) is not Role.STANDBY:
+                raise HaopError(f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}")
+            starts += 1
+            members.runtime.stop(name)  # Docker waits longer before each restart
+            members.runtime.start(members.services()[name])
         # It refuses new passwords until it has replayed them.
         return isinstance(node, Reachable) or (node.refuses and node.code != FULL)
 

@@ -1,0 +1,54 @@
+"""Promotes the node of a follower, whichever settings and passwords its WAL has."""
+
+from contextlib import ExitStack
+
+from haop.adoption import passwords as of_application
+from haop.cluster import Cluster
+from haop.engines import primary_setup
+from haop.errors import ConnectionFailed
+from haop.follow import follower, passwords
+from haop.model.status import FULL, Unreachable
+from haop.operations.apply import apply
+from haop.postgres.connection import connected
+from haop.system.progress import NO_PROGRESS
+from haop.system.tolerance import tolerated
+
+_ATTEMPTS = 12
+
+
+def promote(cluster: Cluster, *, is_lossless: bool) -> Cluster:
+    """Returns the cluster with the passwords that the primary has. Safe to repeat."""
+    with ExitStack() as access:
+        _end_recovery(cluster, access, is_lossless=is_lossless)
+        endpoint = cluster.runtime.endpoint(cluster.project.spec.nodes[0].name)
+        with connected(endpoint, cluster.accounts.admin, answer_seconds=30) as primary:
+            settled = passwords.settle(cluster, primary)
+    if settled is not cluster:
+        settled = apply(settled, NO_PROGRESS).cluster
+    if settled.project.spec.application.shares_machine:
+        with tolerated("the application's password was not examined"):
+            of_application.set_new(settled)
+    return settled
+
+
+def _end_recovery(cluster: Cluster, access: ExitStack, *, is_lossless: bool) -> None:
+    """Until the last record is replayed, haop's password may change, and a raised setting may end the server."""
+    for left in reversed(range(_ATTEMPTS)):
+        try:
+            follower.engine_of(cluster).promote_follower(is_lossless=is_lossless)
+        except ConnectionFailed:
+            if not left:
+                raise
+            node = cluster.engine.observe().nodes[0]
+            is_refused = isinstance(node, Unreachable) and node.refuses and node.code != FULL
+            if is_refused and not cluster.accounts.certified:
+                _use_certificate(cluster, access)
+        else:
+            return
+
+
+def _use_certificate(cluster: Cluster, access: ExitStack) -> None:
+    apply(cluster, NO_PROGRESS)  # the rule is applied together with the folder's `stack/`, which may be stale
+    login = primary_setup.certified_login(cluster.project, cluster.runtime, cluster.accounts.admin)
+    cluster.accounts.certified = access.enter_context(login)
+    access.callback(setattr, cluster.accounts, "certified", None)

@@ -1,0 +1,112 @@
+"""What a promotion takes over from the source's `haop.toml` and `.env`: all that works on this machine."""
+
+import logging
+from collections.abc import Sequence
+from functools import partial
+
+from haop.cluster import Cluster
+from haop.errors import HaopError, Refused
+from haop.follow import configuration, follower
+from haop.follow.configuration import Pending
+from haop.model.config.sidecar import LINK
+from haop.model.config.spec import ClusterSpec
+from haop.operations import up
+from haop.operations.apply import apply
+from haop.project import CONFIG, Edit, toml_text
+from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
+
+_LOG = logging.getLogger(__name__)
+_OF_NODES = ("postgres.", "compose")
+
+
+def take(cluster: Cluster, progress: Progress) -> Cluster:
+    """Apply the changes while the node is still a standby, so that the application sees no restart for them."""
+    if not (changes := configuration.pending(cluster.project)):
+        return cluster
+    with (
+        tolerated("going on without the source's last settings and passwords", Refused),
+        progress.step(f"take over from the source: {', '.join(changes.names)}"),
+    ):
+        parts = _fitting(cluster, changes)
+        if not cluster.project.spec.follows:  # 0.3.0 took them after the promotion, and was interrupted
+            return _with(cluster, changes, parts)
+        cluster = _apply_what_starts(cluster, changes, parts, progress)
+        changes.note_applied(cluster.project)
+    return cluster
+
+
+def without_unfit_sidecars(cluster: Cluster, before: ClusterSpec, progress: Progress) -> Cluster:
+    """Create the services that are new to this machine. One whose image cannot be had must not cost the standby."""
+    for name, sidecar in cluster.project.spec.sidecars.items():
+        if name in before.sidecars or name not in cluster.project.spec.sidecars or sidecar.runs_on_follower:
+            continue
+        try:
+            apply(cluster, progress, {name: cluster.sidecar(name)})
+        except HaopError as error:
+            table = sidecar.table or sidecar.name
+            _warn([table], error.message)
+            with tolerated(f"[{table}] stays in {CONFIG}", Refused):
+                cluster = cluster.edited(Edit(CONFIG, partial(toml_text.without_table, table=table)))
+    return cluster
+
+
+def _with(cluster: Cluster, changes: Pending, parts: Sequence[str]) -> Cluster:
+    return cluster.edited(changes.variables, changes.settings(parts))
+
+
+def _fitting(cluster: Cluster, changes: Pending) -> list[str]:
+    """The parts for which `haop up` would not refuse. A problem that the cluster has anyway is not theirs."""
+    if not changes.parts or not _problem(cluster, changes.variables, changes.settings(changes.parts)):
+        return changes.parts
+    usual, kept = _problem(cluster), list[str]()
+    for part in changes.parts:
+        problem = _problem(cluster, changes.variables, changes.settings([*kept, part]))
+        if problem and problem != usual:
+            _warn([part], problem)
+        else:
+            kept.append(part)
+    return kept
+
+
+def _problem(cluster: Cluster, *edits: Edit) -> str | None:
+    try:
+        whole = Cluster.of(cluster.edited(*edits).project.whole)
+        follower.create_repositories(whole)
+        up.require_startable(whole, with_backups=False)
+        whole.runtime.check(whole.settings())
+    except HaopError as error:
+        return error.message
+    return None
+
+
+def _apply_what_starts(cluster: Cluster, changes: Pending, parts: Sequence[str], progress: Progress) -> Cluster:
+    """Only a start shows that a library, huge pages or a mounted folder are missing."""
+    wanted = _with(cluster, changes, parts)
+    try:
+        return _apply(wanted, progress, restart=wanted.settings() != cluster.settings())
+    except HaopError as error:
+        if not parts:
+            raise
+        dropped = [part for part in parts if part.startswith(_OF_NODES)] or parts
+        _warn(dropped, error.message)
+    rest = _with(cluster, changes, [part for part in parts if part not in dropped])
+    undo = Edit(CONFIG, partial(configuration.merged, wanted.project.config, theirs=rest.project.config))
+    return _apply(rest.edited(undo), progress, restart=True)
+
+
+def _apply(cluster: Cluster, progress: Progress, *, restart: bool) -> Cluster:
+    name, runtime = cluster.project.spec.nodes[0].name, cluster.runtime
+    cluster, outdated = apply(cluster, progress)
+    if (restart or name in outdated) and not runtime.state(name).fenced:
+        runtime.stop(name)
+        runtime.create({name: cluster.services()[name]}, progress.step)
+        runtime.start(cluster.sidecar(LINK))  # the node asks it for its role
+        follower.engine_of(cluster).start_follower(list)
+    with tolerated(f"{name} may have older passwords"):
+        runtime.refresh([name])
+    return cluster
+
+
+def _warn(parts: Sequence[str], problem: str) -> None:
+    _LOG.warning("going on without the source's change of %s in %s: %s", ", ".join(parts), CONFIG, problem)

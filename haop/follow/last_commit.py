@@ -1,0 +1,22 @@
+"""The last commit that a follower would have after its promotion."""
+
+from datetime import UTC, datetime
+
+from haop.cluster import Cluster
+from haop.follow import jobs
+from haop.project import relation
+from haop.system.tolerance import tolerated
+from haop.upgrade.jobs import values
+
+
+def find(cluster: Cluster) -> float | None:
+    """In seconds since 1970. It is read from the WAL: the server may be stopped, behind, or refuse haop's password."""
+    node = cluster.project.spec.nodes[0].name
+    with (
+        tolerated(f"{node} may have later commits than the one that is named"),
+        jobs.started(cluster, node, "last_commit.sh", "last-commit", {}) as job,
+    ):
+        for moment in values(job.until(), "commit"):
+            return datetime.fromisoformat(moment).replace(tzinfo=UTC).timestamp()
+    contact = relation.contact(cluster.project.records)
+    return contact.last_commit if contact else None

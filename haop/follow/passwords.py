@@ -1,0 +1,114 @@
+"""The passwords of a follower: its data get them through the WAL, and its `.env` through the link. Either may be ahead.
+
+A promotion therefore sets a password of `.env` only if the data have one that the source's `.env` had before it.
+"""
+
+import logging
+import secrets
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from haop.adoption import passwords as of_application
+from haop.cluster import Cluster
+from haop.engines import primary_setup
+from haop.follow import stored
+from haop.model.authentication import ADMIN, ADMIN_KEY, passfile_line
+from haop.model.config.sidecar import LINK_ADDRESS
+from haop.model.service import State
+from haop.model.settings import SUPERUSER
+from haop.operations.apply import saved
+from haop.postgres import roles
+from haop.postgres.connection import BoundedConnection
+from haop.project import ENV, Edit, env_file, relation, retired_passwords
+from haop.project.audit import record
+
+_LOG = logging.getLogger(__name__)
+_PURPOSES = ("MONITOR", "REPLICATION", "REWIND")
+# The first matching line counts. The file is in memory, and its folder is root's.
+_PREPEND = r"""
+others=$(grep -v "^$1:" "$HAOP_SECRETS/passfile") || exit 0
+printf '%s\n' "$HAOP_LINES" "$others" >"$HAOP_SECRETS/passfile"
+"""
+
+
+def lend_to_node(cluster: Cluster) -> None:
+    """Give a node that does not stream the source's present passwords. It has them until its container restarts."""
+    project, name = cluster.project, cluster.project.spec.nodes[0].name
+    contact = relation.contact(project.records)
+    if not contact or contact.is_silent or (contact.own.position and contact.own.position.is_streaming):
+        return
+    own = cluster.secrets.values
+    lines = _passfile_lines({**own, **stored.variables(project.records, relation.THEIRS)})
+    was_changed = lines != _passfile_lines(own) or bool(stored.earlier_passwords(project.records))
+    if was_changed and cluster.runtime.state(name).state is State.RUNNING:
+        argv = ("sh", "-c", _PREPEND, "sh", LINK_ADDRESS.host)
+        cluster.runtime.containers(name).execute(name, *argv, variables={"HAOP_LINES": lines})
+
+
+def _passfile_lines(variables: Mapping[str, str]) -> str:
+    accounts = ((variables[f"{each}_USER"], variables[f"{each}_PASSWORD"]) for each in _PURPOSES)
+    return "\n".join(passfile_line(LINK_ADDRESS, user, password) for user, password in accounts)
+
+
+def settle(cluster: Cluster, primary: BoundedConnection) -> Cluster:
+    """Make `.env` and the promoted data agree, without setting a password back. The caller applies a changed result.
+
+    If the data have an unknown password, a role of the application keeps it, and one of haop's own gets a new one.
+    """
+    project, values = cluster.project, cluster.secrets.values
+    own = _own_keys(cluster)
+    keys = {role: key for role, key in (_application_keys(cluster) | own).items() if values.get(key)}
+    verifiers, known = roles.verifiers(primary, keys), stored.earlier_passwords(project.records)
+    earlier = {role: known.get(keys[role], []) for role in verifiers}
+    wanted = {role: values[keys[role]] for role in verifiers}
+    unknown = _unknown(verifiers, wanted, earlier, retired_passwords.read(project))
+    retired_passwords.write(project, {role: wanted[role] for role in unknown if role not in own})
+    if renewed := [role for role in unknown if role in own]:
+        cluster = _with_new_passwords(cluster, {role: own[role] for role in renewed})
+    due = {role: cluster.secrets.values[key] for role, key in keys.items()}
+    if project.spec.application.service:
+        of_application.after_promotion(cluster, verifiers, earlier)
+        due = {role: password for role, password in due.items() if role in own}
+    if changed := roles.ensure_passwords(primary, retired_passwords.others(project, due)):
+        record(project, "change passwords", ", ".join(changed))
+    for role in project.spec.roles:
+        if role in unknown:
+            _LOG.warning("%s keeps its password from the other machine; write it into %s as %s", role, ENV, keys[role])
+    primary_setup.remember(project, cluster.secrets)
+    return cluster
+
+
+def _own_keys(cluster: Cluster) -> dict[str, str]:
+    found = cluster.secrets
+    keys = {found.values[f"{each}_USER"]: f"{each}_PASSWORD" for each in _PURPOSES}
+    return keys | {found.admin_user: ADMIN_KEY if found.admin_user == ADMIN else "POSTGRES_PASSWORD"}
+
+
+def _application_keys(cluster: Cluster) -> dict[str, str]:
+    spec = cluster.project.spec
+    return {SUPERUSER: "POSTGRES_PASSWORD"} | {role: spec.password_key(role) for role in (spec.owner, *spec.roles)}
+
+
+def _unknown(
+    verifiers: Mapping[str, str],
+    wanted: Mapping[str, str],
+    earlier: Mapping[str, Sequence[str]],
+    retired: Mapping[str, str],
+) -> list[str]:
+    """The roles whose password in the data may be newer than the wanted one."""
+    found = []
+    for role, verifier in verifiers.items():
+        replaceable = [] if retired.get(role) == wanted[role] else earlier[role]
+        if not any(roles.matches(verifier, role, each) for each in (wanted[role], *replaceable)):
+            found.append(role)
+    return found
+
+
+def _with_new_passwords(cluster: Cluster, keys: Mapping[str, str]) -> Cluster:
+    changes = {key: secrets.token_hex(24) for key in keys.values()}
+    if cluster.project.spec.owner in keys:
+        changes["DATABASE_PASSWORD"] = changes["POSTGRES_PASSWORD"]
+    _LOG.warning(
+        "the last password of %s had not arrived here; new in %s: %s", ", ".join(keys), ENV, ", ".join(changes)
+    )
+    return saved(cluster.edited(Edit(ENV, partial(env_file.with_values, changes=changes))))

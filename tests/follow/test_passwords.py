@@ -1,0 +1,90 @@
+"""Which password the application's role has after a promotion and a later `haop up`; and the wait at boot."""
+
+import json
+from contextlib import nullcontext
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from haop.adoption import passwords as of_application
+from haop.follow import configuration, passwords, running_promotion, stored
+from haop.follow.exchange import Exchange
+from haop.postgres import roles
+from haop.postgres.accounts import Accounts
+from haop.project import CONFIG, ENV, relation
+from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
+from haop.project.relation import Relation, Stage
+
+pytestmark = pytest.mark.quick
+
+
+def files(password):
+    return {CONFIG: "", ENV: f"DATABASE_PASSWORD={password}\nREDIS_PASSWORD={password}\n"}
+
+
+def adopted(records, password):
+    application = SimpleNamespace(service="db", shares_machine=True)
+    spec = Mock(owner="shop", roles=(), application=application, password_key=lambda _: "DATABASE_PASSWORD")
+    project = Mock(spec=["records"], records=records, root=records, tls=records)
+    project.spec = spec
+    values = {f"{each}_USER": each for each in ("MONITOR", "REPLICATION", "REWIND")} | {"DATABASE_PASSWORD": password}
+    secrets = Mock(values=values, admin_user="postgres", admin_password="admin", database_password=password)
+    return Mock(project=project, secrets=secrets, accounts=Accounts(project, secrets))
+
+
+# Each letter is a password. `env` has those of the source's `.env`, in their order.
+@pytest.mark.parametrize(
+    ("data", "env", "stack", "held", "result", "warns"),
+    [
+        pytest.param("b", "a", "a", "", "b", True, id="stale files"),
+        pytest.param("b", "a", "ab", "", "b", False, id="old container"),
+        pytest.param("b", "a", "", "", "b", False, id="kept elsewhere"),
+        pytest.param("b", "ab", "a", "", "b", True, id="only .env has arrived"),
+        pytest.param("c", "ab", "b", "", "c", True, id="changed again without .env"),
+        pytest.param("c", "a", "b", "b", "c", True, id="way back"),
+        pytest.param("c", "ac", "b", "b", "c", True, id="way back with .env"),
+        pytest.param("b", "abc", "ac", "", "c", False, id="second change not replayed"),
+        pytest.param("a", "ab", "a", "", "a", False, id="the application has not changed yet"),
+    ],
+)
+def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, held, result, warns):
+    server, log = {"shop": data}, Mock()
+    monkeypatch.setattr(roles, "verifiers", lambda *_: dict(server))
+    monkeypatch.setattr(roles, "matches", lambda verifier, _, password: verifier == password)
+    monkeypatch.setattr(roles, "ensure_passwords", lambda _, wanted: server.update(wanted))
+    monkeypatch.setattr(of_application.databases, "primary", nullcontext)
+    monkeypatch.setattr(of_application, "of_stack", lambda _: [*stack])
+    monkeypatch.setattr(of_application, "_LOG", log)
+    for password in env:
+        stored.note_earlier_passwords(tmp_path, relation.THEIRS, files(password))
+        stored.write(tmp_path, relation.THEIRS, files(password))
+    if held:
+        (tmp_path / "secrets").mkdir()
+        (tmp_path / HELD_PASSWORDS).write_text(json.dumps({"shop": held}))
+        (tmp_path / AGREED_PASSWORDS).write_text(json.dumps({"shop": env[0]}))
+    cluster = passwords.settle(adopted(tmp_path, env[-1]), None)
+    for may_set in (True, False, True):
+        of_application.follow(cluster, may_set=may_set)
+        assert server == {"shop": result}
+    assert log.warning.called == warns
+    stack = "z"  # the way out for an operator who does not know the present one
+    of_application.follow(adopted(tmp_path, "z"), may_set=True)
+    assert server == {"shop": "z"}
+
+
+def test_former_source_takes_the_password_of_a_role_although_it_has_changed_that_itself(tmp_path):
+    relation.write(tmp_path, Relation(stage=Stage.FOLLOWER, peer="second"))
+    stored.write(tmp_path, relation.BASE, files("a"))
+    stored.write(tmp_path, relation.THEIRS, files("c"))
+    changes = configuration.pending(SimpleNamespace(records=tmp_path, config="", text=files("b").get))
+    assert changes.variables.change(files("b")[ENV]) == "DATABASE_PASSWORD=c\nREDIS_PASSWORD=b\n"
+
+
+def test_recorded_promotion_waits_for_news_unless_its_command_runs(tmp_path):
+    relation.write(tmp_path, own := Relation(stage=Stage.PROMOTING, peer="first", term=1))
+    exchange = Exchange(tmp_path, tmp_path, None, own)
+    assert exchange.role == "undecided"
+    with running_promotion.announced(tmp_path):
+        assert exchange.role == "source"
+    assert exchange.role == "undecided"
