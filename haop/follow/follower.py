@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from haop.adoption import renamed
+from haop.adoption.record import Record
 from haop.adoption.service import renew_on_follower
 from haop.backup.config import archives
 from haop.cluster import Cluster
@@ -44,6 +46,8 @@ def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status
         progress: reports each step.
         rebuild: replace the node's data by a new clone, once that is complete.
     """
+    if (adoption := Record.read(cluster.project.root)) and adoption.override:
+        cluster = renamed.follow(cluster, adoption, progress)
     return _start(*prepare(cluster, progress), progress, rebuild=rebuild)
 
 

@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 
 from haop import __version__
 from haop.adoption import copy as copies
+from haop.adoption import renamed
 from haop.adoption.record import Record
 from haop.adoption.service import renew_on_follower
 from haop.backup.config import archives
@@ -29,6 +30,7 @@ from haop.follow.remote import Remote
 from haop.guard import config as guard
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.hint import only_up
 from haop.model.server import Role
 from haop.model.service import Endpoint
 from haop.model.text import size
@@ -175,6 +177,8 @@ def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wi
         _keys(source, wish.exclude, has_files=bool(survey)),
     )
     text = toml_text.with_table(files.configuration(offer, place), TABLE, keys)
+    if survey and copy:
+        text = application.with_node_mounts(text, survey, copy)
     _require_empty_volume(Containers("", None), files.specification(text))
     return Plan(remote=remote, offer=offer, place=place, text=text, is_new=True, keys=keys)
 
@@ -184,6 +188,9 @@ def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish
     project = load(root)
     if not wishes.problem(project):
         project = wishes.read(project).project
+    adoption = Record.read(root) if project.spec.follows else None
+    if adoption and adoption.override and renamed.has_moved(adoption.override, root):
+        raise Refused(f"the application's folder is no longer {adoption.override.project.folder}", hint=only_up())
     link = link_of(project.spec)
     survey = application.wanted(wish, offer, link, is_new=False)
     keys = _keys(source, (*(link.exclude if link else ()), *wish.exclude), has_files=bool(survey))
@@ -327,9 +334,9 @@ def _lines_of_files(chosen: Plan) -> Iterator[str]:
 
 
 def _copy_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
-    """If the nodes mount a path of the copy, that comes first: Docker would create a folder in place of a file."""
-    paths = (source for source, _, _ in cluster.project.spec.compose.mounts if source.startswith("/"))
-    if not (chosen.application and any(map(chosen.application.brings, paths))):
+    """If the nodes mount a part of the copy, that comes first: Docker would create a folder in place of a file."""
+    sources = (source for source, _, _ in cluster.project.spec.compose.mounts)
+    if not (chosen.application and any(map(chosen.application.brings, sources))):
         return
     image = guard.image()
     if not Containers("", None).has_image(image["image"]):

@@ -36,7 +36,7 @@ class Places:
     group: int
     private: tuple[str, ...]  # paths without symbolic links that are never copied, such as haop's folder
     folder: str = ""  # of the Compose project; it shows a rename
-    declined: tuple[str, ...] = ()  # the names of places that the follower cannot take
+    declined: tuple[str, ...] = ()  # names of mounts that cannot be copied, as the plan has said
 
     def includes(self, location: str) -> bool:
         """Whether a volume or a folder is copied, as a place or as a part of one."""

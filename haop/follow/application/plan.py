@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from haop.adoption import override
 from haop.adoption.record import Override
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.follow.application import declared, recording, room
@@ -15,7 +16,7 @@ from haop.follow.application.declared import Mount, Site
 from haop.follow.application.limits import Limits
 from haop.follow.application.places import COMPOSE_FOLDER, KEPT_DAYS, Places, is_excluded, unused_entries
 from haop.follow.application.sizes import Size, nearest_visible
-from haop.follow.application.survey import Found, Survey
+from haop.follow.application.survey import OF_DATABASE, UNDECLARED, Found, Survey
 from haop.model.text import size
 
 _EXCLUDED = "excluded"
@@ -35,9 +36,11 @@ class Plan:
     def chosen(self) -> dict[str, bool]:
         return {each.name: each.maps_operator for each in self.record.places}
 
-    def brings(self, file: str) -> bool:
-        """Whether the copy has this path of the follower."""
-        path = os.path.realpath(file)
+    def brings(self, location: str) -> bool:
+        """Whether the copy has this path or volume of the follower."""
+        if not location.startswith("/"):
+            return self.record.includes(location)
+        path = os.path.realpath(location)
         if is_excluded(declared.relative(path, self.record.folder), self.exclude):
             return False
         return self.record.includes(path)
@@ -81,8 +84,9 @@ def make(
     names = [each.name for each in found if each.name not in omitted | declined]
     sizes = measure(names)
     files = [name for name in names if not sizes[name].is_folder]
-    record = recording.of([each for each in found if each.name not in files], names, limit, [*declined, *files])
     omitted |= declined | dict.fromkeys(files, "no folder")
+    lasting = [name for name, why in omitted.items() if why not in {_EXCLUDED, OF_DATABASE, UNDECLARED}]
+    record = recording.of([each for each in found if each.name not in files], names, limit, lasting)
     return Plan(survey=survey, record=record, exclude=exclude, omitted=omitted, earlier=earlier, sizes=sizes)
 
 
@@ -141,10 +145,14 @@ def verify(plan: Plan, lines: Override, limit: Limits) -> None:
     """After the copy: raise `HaopError` unless Compose would mount what was copied."""
     site = Site.of(lines.project)
     try:
-        own = {_key(each): each.source for each in declared.read(lines).mounts}
+        stack = declared.read(lines)
     except CommandFailed as error:
         hint = "provide the file or variable that it needs; then: haop follow"
         raise HaopError(f"Compose cannot read the copy in {site.folder}: {error.message}", hint=hint) from error
+    if (name := site.named(stack.project)) != site.project:
+        hint = f"set COMPOSE_PROJECT_NAME={site.project} in its .env, and not in this shell; then: haop follow"
+        raise HaopError(f"Compose names the copy {name}, but haop has set it up as {site.project}", hint=hint)
+    own = {_key(each): each.source for each in stack.mounts}
     planned = {each.name: each.location for each in plan.record.places}
     for mount in (each.mount for each in plan.survey.places):
         if mount.name in planned and (source := own.get(_key(mount))):
@@ -158,7 +166,7 @@ def verify(plan: Plan, lines: Override, limit: Limits) -> None:
 
 def _own_sources(lines: Override) -> dict[tuple[str, str], str]:
     """Files that are here already decide: the user may have changed a path in them."""
-    if any(map(os.path.exists, lines.project.files)):
+    if any(map(os.path.exists, override.files_of(lines))):
         with suppress(CommandFailed):  # the copy completes them
             own = declared.read(lines)
             return {_key(each): each.source for each in own.mounts if each.source}

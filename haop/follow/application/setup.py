@@ -23,7 +23,7 @@ from haop.follow.config import Link, link_of
 from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
-from haop.project import records_of
+from haop.project import records_of, toml_text
 from haop.project.record_file import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
@@ -82,6 +82,17 @@ def expected_copy(original: Record, found: Survey, root: Path, cluster: str) -> 
         site.locate(each.volume or each.source) for each in found.of_database if each.target == original.taken.mount
     )
     return copies.expected(original, root, site.project, next(data, None), found.database_image)
+
+
+def with_node_mounts(text: str, found: Survey, copy: Copy) -> str:
+    """A `haop.toml` whose nodes mount this machine's volumes and folders, which they may share with a service."""
+    there, here = Site.of(copy.original.project), Site.of(copy.lines.project)
+    successors = {there.locate(each.volume or each.source): here.locate(each.source) for each in found.of_database}
+    entries = []
+    for entry in toml_text.parse(text).get("compose", {}).get("volumes", ()):
+        source, _, rest = entry.partition(":")
+        entries.append(f"{successors.get(source, source)}:{rest}")
+    return toml_text.with_key(text, "compose", "volumes", entries) if entries else text
 
 
 def examine(

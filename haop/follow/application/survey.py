@@ -25,6 +25,7 @@ from haop.model.config import reading
 from haop.project import CONFIG, Project
 
 UNDECLARED = "mounted, but not by the Compose files that haop knows"
+OF_DATABASE = "only the database mounts it"
 _ANONYMOUS = "an anonymous volume"
 _SERVICE = "com.docker.compose.service"
 _SOCKETS = ("/run/postgresql", "/var/run/postgresql")
@@ -66,11 +67,13 @@ def of(project: Project, *, only_places: bool = False) -> Survey | None:
     if not ((adoption := adoption_of(project)) and (lines := adoption.override)):
         return None
     if not Path(lines.project.folder).is_dir():
-        return Survey(problem=f"the folder {lines.project.folder} is gone")
+        return Survey(problem=f"the folder {lines.project.folder} is gone; after a rename, haop up finds it")
     try:
         stack = declared.read(lines)
     except CommandFailed as error:
         return Survey(problem=error.message)
+    except (OSError, UnicodeError) as error:
+        return Survey(problem=str(error))
     docker, site = Containers("", None), Site.of(lines.project)
     containers = [each for each in containers_of(docker, site) if each["Labels"].get(_SERVICE) != lines.service]
     places, omitted = find(stack, site, limits.of(project.root, project.spec, adoption), containers)
@@ -118,7 +121,7 @@ def find(
         elif mount.is_file or _is_file(location):
             rest.append((mount.name, location, "a single file outside the folder"))
         elif mount.service and mount.service not in stack.services:
-            rest.append((mount.name, location, "only the database mounts it"))
+            rest.append((mount.name, location, OF_DATABASE))
         else:
             new = Found(mount=mount, location=location, leads_to=_behind_links(source, limit.folder))
             known = places.get(location, new)
