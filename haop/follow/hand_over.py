@@ -8,9 +8,10 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError
 from haop.follow import follower
-from haop.follow.application import lease
+from haop.follow.application import containers, lease, places
 from haop.follow.findings import ACCEPT_LOSS
 from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.system.dialogue import Operator
@@ -27,13 +28,28 @@ class HandOver:
 
     def run(self, prepare: Callable[[Cluster], None]) -> bool:
         """Returns whether the node has the source's last record. `prepare` finds the source's Compose files here."""
+        without_files = f"go on without the last files: {ACCEPT_LOSS}"
+        self._copy_files(without_files)  # so that the last round is short
         prepare(self._cluster)
         has_primary = self._catch_up()
         if self._chosen.stops_application:
             with self._application_stopped():
+                self._copy_files(without_files)
                 return self._stop_writes(has_primary=has_primary)
         is_lossless = self._stop_writes(has_primary=has_primary)
+        self._copy_files(self._ways_out)  # the application runs there, but can commit no further upload
         return is_lossless
+
+    def _copy_files(self, otherwise: str) -> None:
+        if not places.copied(self._cluster.project):
+            return
+        try:
+            containers.copy_now(self._cluster, self._operator)
+        except HaopError as error:
+            if self._is_planned:
+                hint = Hint(f"{error.hint or 'repeat the command'}; or {otherwise}", includes=[error.hint])
+                raise HaopError(error.message, hint=hint) from error
+            self._operator.warn(f"the last files of {self._peer} may be missing here: {error.message}")
 
     def _catch_up(self) -> bool:
         """Returns whether the source has a primary."""

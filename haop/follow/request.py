@@ -8,7 +8,9 @@ from haop import project
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.follow import divergence, ending, follower, setup, supervision
+from haop.follow.application import containers, places, stopping
 from haop.model.hint import Hint
+from haop.operations import status
 from haop.operations.status import Assessment
 from haop.project import relation
 from haop.project.relation import Relation, Stage
@@ -53,13 +55,22 @@ def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnA
     return TurnAround(root, own)
 
 
+def lines(plan: setup.Plan | TurnAround) -> tuple[str, ...]:
+    """The whole plan."""
+    if _stops_application(plan):
+        files = "its files become those of the other machine; what only this one has is kept"
+        return (*plan.lines, f"haop stops the application here, and {files}")
+    return plan.lines
+
+
 def run(
     plan: setup.Plan | TurnAround, open_locked: Callable[[Path], Cluster], operator: Operator
 ) -> tuple[Cluster, Assessment]:
     """Ask, then follow. `open_locked` opens the cluster of a project folder, and holds its lock."""
     if isinstance(plan, TurnAround):
         return _turn_around(open_locked(plan.root), plan, operator)
-    operator.tell(plan.lines)
+    stops_application = _stops_application(plan)
+    operator.tell(lines(plan))
     if plan.deletes_data:
         operator.confirm_in_person(f"Delete the data on this machine, and follow {plan.remote.host}?")
     else:
@@ -67,6 +78,8 @@ def run(
     setup.write_project(plan, operator)
     cluster = open_locked(plan.place.root)
     _keep_divergence(cluster, operator)
+    if stops_application:
+        _stop_application(cluster, operator)
     return setup.run(cluster, plan, operator)
 
 
@@ -102,11 +115,39 @@ def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tupl
     if (primary := divergence.successor(cluster.project)) and divergence.is_other_database(cluster, primary.system):
         hint = f"clone it, with its image: haop follow ssh://USER@{own.peer}/FOLDER"
         raise Refused(f"{own.peer} has another database than this machine", hint=hint)
-    if own.stage is Stage.SUPERSEDED:
+    stops_application = _stops_application(plan)
+    if own.stage is Stage.SUPERSEDED or stops_application:
         _keep_divergence(cluster, operator)
-        operator.tell(plan.lines)
+        operator.tell(lines(plan))
         operator.confirm(f"Follow {own.peer}?")
-    return follower.turn_around(cluster, operator)
+    if stops_application:
+        _stop_application(cluster, operator)
+    cluster, assessment = follower.turn_around(cluster, operator)
+    if places.copied(cluster.project):
+        containers.copy_now(cluster, operator)
+        follower.await_contact(cluster.project, lambda _contact: True)
+        assessment = status.observe(cluster)
+    return cluster, assessment
+
+
+def _stops_application(plan: setup.Plan | TurnAround) -> bool:
+    """On a former source it would write into the copy."""
+    if isinstance(plan, setup.Plan) and (plan.is_new or not plan.application):
+        return False
+    root = plan.root if isinstance(plan, TurnAround) else plan.place.root
+    own = relation.read(project.records_of(root))
+    if not (own and own.term):  # no promotion has happened
+        return False
+    found = project.load(root)
+    if isinstance(plan, TurnAround) and not places.copied(found):
+        return False
+    return own.stage is Stage.SUPERSEDED or bool(stopping.running_services(found))
+
+
+def _stop_application(cluster: Cluster, operator: Operator) -> None:
+    with operator.step("stop the application"):
+        stopping.stop(cluster.project)
+        stopping.retire(cluster.project)
 
 
 def _relation(found: project.Project) -> Relation | None:

@@ -5,11 +5,11 @@ from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
-from haop.follow.application import starting, stopping
+from haop.follow.application import containers, starting, stopping
 from haop.follow.promotion_plan import Plan, Way
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
-from haop.model.service import Service, State
+from haop.model.service import State
 from haop.operations.apply import apply
 from haop.pooler.config import poolers
 from haop.pooler.feature import FEATURE as POOLER
@@ -48,8 +48,8 @@ class Serving:
                     hint = Hint(ways_out, includes=[error.hint])
                     raise HaopError(f"the application cannot start here: {error.message}", hint=hint) from error
         with tolerated("the clients' routes will start later"):
-            _create_poolers(Cluster.of(cluster.project.whole), self._operator)
             service.start(cluster, self._operator)
+            _start_poolers(Cluster.of(cluster.project.whole), self._operator)
 
     def serve(self, cluster: Cluster) -> bool:
         """Start the routes and the application, unless commits wait for a standby. Returns whether that was done."""
@@ -59,6 +59,7 @@ class Serving:
         if not primary or commits_wait(cluster.project.spec, primary.server):
             return False
         try:
+            containers.reconcile(cluster)  # the copy must not write beside the application
             _start_routes(cluster, self._operator)
         except HaopError as error:  # `haop up` may repair it
             self._fail(error)
@@ -114,6 +115,7 @@ def complete(cluster: Cluster, progress: Progress) -> None:
     own, consent = relation.read(project.records), starting.consent(project).read()
     if own and consent and consent.term == own.term:
         with tolerated("the application was not started"):
+            containers.reconcile(cluster)
             service.start(cluster, progress)
             starting.Application(project, consent.services).start(progress)
             starting.consent(project).write(None)
@@ -121,17 +123,18 @@ def complete(cluster: Cluster, progress: Progress) -> None:
 
 def _start_routes(cluster: Cluster, progress: Progress) -> None:
     service.start(cluster, progress)
-    for name, pooler in _create_poolers(cluster, progress).items():
-        with progress.step(f"start {name}"):
-            cluster.runtime.start(pooler)
-            POOLER.after_up(cluster, progress)
+    with tolerated("the pooler does not serve yet"):
+        _start_poolers(cluster, progress)
+        POOLER.after_up(cluster, progress)
     ENDPOINT.after_up(cluster, progress)
 
 
-def _create_poolers(cluster: Cluster, progress: Progress) -> dict[str, Service]:
-    """Those that do not run. They are the only routes that a follower lacks."""
+def _start_poolers(cluster: Cluster, progress: Progress) -> None:
+    """They are the only routes that a follower does not run, and find the primary by themselves."""
     names = poolers(cluster.project.spec.sidecars)
     due = {name: cluster.sidecar(name) for name in names if cluster.runtime.state(name).state is not State.RUNNING}
     if due:
         apply(cluster, progress, due)
-    return due
+    for name, pooler in due.items():
+        with progress.step(f"start {name}"):
+            cluster.runtime.start(pooler)

@@ -95,7 +95,7 @@ def follow(
         options.become_owner(options.folder(ctx).resolve())
     plan = setup.plan(origin, options.folder(ctx), port, wish, terminal) if isinstance(origin, str) else origin
     if dry_run:
-        show(results.planned("haop.follow/1", plan.lines), as_json)
+        show(results.planned("haop.follow/1", request.lines(plan)), as_json)
         return
     cluster, assessment = request.run(plan, open_locked, terminal)
     tolerated = ("commits-lost",) if isinstance(plan, request.TurnAround) else ()
