@@ -82,8 +82,8 @@ class Pair:
 
 
 @contextmanager
-def pair_in(folder, change=lambda cluster: cluster, **options):
-    """The first machine has a running cluster with the table `notes`; the second one has an empty folder."""
+def ssh_to_here(folder):
+    """Yields the address of the other "machine"."""
     require_compose()
     bridge = json.loads(stacks.docker("network", "inspect", "bridge"))[0]["IPAM"]["Config"][0]
     # An engine that has just created the bridge may list no gateway; it is then the subnet's first address.
@@ -91,10 +91,17 @@ def pair_in(folder, change=lambda cluster: cluster, **options):
     (programs := folder / "bin").mkdir()
     (programs / "ssh").write_text(_SSH.format(connection=shlex.quote(f"{gateway} 0 {gateway} 22")))
     (programs / "ssh").chmod(0o755)
-    pair = Pair(folder, gateway)
-    pair.second.folder.mkdir()
-    source = change(support.make_project(pair.first.folder, runtime="compose", guard=True, service=True, **options))
     with patch.dict(os.environ, PATH=f"{programs}:{os.environ['PATH']}"):
+        yield gateway
+
+
+@contextmanager
+def pair_in(folder, change=lambda cluster: cluster, **options):
+    """The first machine has a running cluster with the table `notes`; the second one has an empty folder."""
+    with ssh_to_here(folder) as gateway:
+        pair = Pair(folder, gateway)
+        pair.second.folder.mkdir()
+        source = change(support.make_project(pair.first.folder, runtime="compose", guard=True, service=True, **options))
         try:
             stacks.up(source)
             support.sql(source, "db1", "CREATE TABLE public.notes AS SELECT 'first' AS note")
