@@ -72,8 +72,8 @@ class Machine(Shell):
 
 
 class Pair:
-    def __init__(self, folder, gateway):
-        self.first, self.second = Machine(folder / "first"), Machine(folder / "second")
+    def __init__(self, folder, gateway, prefix=""):
+        self.first, self.second = Machine(folder / f"{prefix}first"), Machine(folder / f"{prefix}second")
         self.gateway, self.port = gateway, support.free_ports(2)
         self.command = ("follow", f"ssh://ops@{gateway}{self.first.folder}", "--port", str(self.port), "--yes")
 

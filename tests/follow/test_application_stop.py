@@ -1,0 +1,180 @@
+"""Who agrees to the application's start, and when a source stops its application and starts it again."""
+
+import threading
+from contextlib import closing, nullcontext
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from haop.docker import other_project
+from haop.docker.other_project import Container, stop_order
+from haop.errors import HaopError, Refused
+from haop.follow import promotion_plan
+from haop.follow.application import lease, starting, stopping
+from haop.follow.promotion_plan import Plan, Way
+from haop.project import relation
+from haop.project.relation import Relation, Stage
+from haop.system.waiting import wait_until
+from tests.clock import FakeClock
+from tests.observed import haop_toml
+
+pytestmark = pytest.mark.quick
+
+LINES = SimpleNamespace(service="db", project=SimpleNamespace(name="shop"))
+
+
+def container(name, *needs, **fields):
+    return Container(id=name, service=name, needs=frozenset(needs), **fields)
+
+
+STACK = [
+    container("db", restart="always"),
+    container("cache", restart="on-failure:3"),
+    container("web", "db", "cache", restart="always"),
+    container("proxy", "web", restart="unless-stopped"),
+    container("tool", restart="always", state="exited"),
+]
+
+
+class FakeDocker:
+    def __init__(self):
+        self.found, self.calls, self.broken = {each.id: each for each in STACK}, [], set()
+        self.may_stop = threading.Event()
+        self.may_stop.set()
+
+    def containers(self):
+        return [*self.found.values()]
+
+    def stop(self, each):
+        assert self.may_stop.wait(10)
+        self._change(each, "exited")
+
+    def start(self, each):
+        self._change(each, "running")
+
+    def set_restart(self, each, policy):
+        self.found[each.id] = replace(self.found[each.id], restart=policy)
+
+    def _change(self, each, state):
+        if each.id in self.broken:
+            raise HaopError("Docker refuses")
+        self.calls.append(each.id)
+        self.found[each.id] = replace(self.found[each.id], state=state)
+
+
+@pytest.fixture
+def docker(monkeypatch):
+    fake = FakeDocker()
+    monkeypatch.setattr(other_project, "opened", lambda _name: nullcontext(fake))
+    return fake
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch, docker):
+    for module in (stopping, promotion_plan):
+        monkeypatch.setattr(module, "lines_of", lambda _project: LINES)
+    monkeypatch.setattr(lease.locks, "command", lambda _project: None)
+    relation.write(tmp_path, Relation(stage=Stage.FOLLOWER, peer="first", term=4))
+    return SimpleNamespace(records=tmp_path, spec=haop_toml(), whole=SimpleNamespace(spec=haop_toml()))
+
+
+def eventually(probe):
+    wait_until(probe, deadline=10, pause=0.01, waiting_for="the guard's thread")
+
+
+def test_dependants_stop_first_and_start_last(project, docker):
+    stopping.stop(project)
+    stopping.stop(project)
+    assert [each.restart for each in docker.containers()] == ["always", "no", "no", "unless-stopped", "no"]
+    stopping.undo(project, starts=True)
+    assert docker.calls == ["proxy", "web", "cache", "cache", "web", "proxy"]
+    assert (docker.containers(), stopping.record(project).read()) == (STACK, None)
+
+
+def test_containers_that_need_each_other_stop_together():
+    both = [container("a", "b"), container("b", "a")]
+    assert stop_order(both) == [both]
+
+
+def test_only_the_policies_return_after_a_complete_hand_over(project, docker):
+    stopping.stop(project)
+    stopping.retire(project)
+    stopping.undo(project, starts=True)
+    assert stopping.running_services(project) == []
+    assert [each.restart for each in docker.containers()] == [each.restart for each in STACK]
+
+
+def test_container_that_does_not_start_keeps_no_other_one_stopped(project, docker):
+    stopping.stop(project)
+    docker.broken = {"cache"}
+    stopping.undo(project, starts=True)
+    assert (stopping.running_services(project), stopping.stopped_services(project)) == (["proxy", "web"], ["cache"])
+
+
+def test_application_returns_when_the_follower_stops_asking(project, docker):
+    clock = FakeClock()
+    with closing(lease.Lease(project, clock)) as held:
+        docker.may_stop.clear()
+        assert held.begin() == {"is_stopped": False}
+        docker.may_stop.set()
+        eventually(lambda: held.renew()["is_stopped"])
+        for _ in range(3):
+            clock.time += lease.SECONDS - 1
+            held.tend(Stage.SOURCE)
+            held.require_unbroken()
+        clock.time += lease.SECONDS
+        held.tend(Stage.SOURCE)
+        eventually(lambda: not stopping.record(project).read())
+        assert docker.containers() == STACK
+        with pytest.raises(Refused, match="has started its application again"):
+            held.require_unbroken()
+
+
+def test_source_does_not_yield_if_another_program_has_started_a_container(project, docker):
+    with closing(lease.Lease(project)) as held:
+        held.begin()
+        eventually(lambda: held.renew()["is_stopped"])
+        docker.start(docker.found["web"])
+        with pytest.raises(Refused, match="has started web"):
+            held.require_unbroken()
+
+
+def planned(project, way, services=None, *, start=None, is_asked=False):
+    return promotion_plan.with_application(
+        project, Plan(way, "first", services=services), start=start, is_asked=is_asked
+    )
+
+
+@pytest.mark.parametrize("way", [Way.PLANNED, Way.FENCING, Way.ALONE, Way.TAKE_BACK])
+def test_person_or_flag_agrees_to_the_start(project, way):
+    assert not planned(project, way).starts_application
+    assert not planned(project, way, start=False, is_asked=True).starts_application
+    assert planned(project, way, start=True).starts_application
+    assert "haop starts the application" in planned(project, way, is_asked=True).lines[-1]
+
+
+def test_consent_counts_only_for_its_own_promotion(project):
+    starting.consent(project).write(starting.Consent(2, ("web",)))
+    assert not planned(project, Way.RESUME, is_asked=True).starts_application
+    starting.consent(project).write(starting.Consent(4, ("web",)))
+    resumed = planned(project, Way.RESUME)
+    assert (resumed.starts_application, resumed.services) == (True, ("web",))
+
+
+def test_source_of_an_earlier_release_is_not_asked_to_stop(project):
+    assert planned(project, Way.PLANNED, ("web",), start=True).stops_application
+    older = planned(project, Way.PLANNED, start=True)
+    assert (older.stops_application, "stop it there yourself" in older.lines[0]) == (False, True)
+
+
+def test_only_a_job_may_have_ended():
+    found = [
+        container("migrate", state="exited"),
+        container("cache", health="healthy"),
+        container("web", state="exited"),
+        container("seed", state="exited", exit_code=2),
+        container("worker", state="restarting"),
+        container("proxy", health="unhealthy"),
+    ]
+    assert [each.split()[0] for each in starting.problems(found, ["web"])] == ["web", "seed", "worker", "proxy"]
