@@ -28,6 +28,7 @@ class Container:
     health: str = ""
     exit_code: int = 0
     started_at: float = 0
+    restarts: int = 0  # by its policy, since it was started
 
     @property
     def runs(self) -> bool:
@@ -93,4 +94,5 @@ def _container(details: Mapping[str, Any]) -> Container:
         health=(state.get("Health") or {}).get("Status", ""),
         exit_code=state["ExitCode"],
         started_at=datetime.fromisoformat(state["StartedAt"]).timestamp(),
+        restarts=details["RestartCount"],
     )

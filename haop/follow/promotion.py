@@ -91,7 +91,7 @@ def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec
     serving.record_consent()
     is_source = relation.stage_of(project.records) is Stage.SOURCE
     if not is_source:
-        with audited(project, COMMAND) as outcome:
+        with serving.despite_errors(), audited(project, COMMAND) as outcome:
             if chosen.way is Way.TAKE_BACK:
                 _take_back(cluster, chosen)
             else:
@@ -108,7 +108,8 @@ def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec
     cluster = last_changes.without_unfit_sidecars(cluster, before, progress)
     # The data may need a limit that the source had raised by ALTER SYSTEM, as for a prepared transaction.
     may_restart = is_unfinished and not is_served
-    assessment = up.up(cluster, progress, lambda _plan: may_restart and not cluster.engine.pending().lowers)
+    with serving.despite_errors():
+        assessment = up.up(cluster, progress, lambda _plan: may_restart and not cluster.engine.pending().lowers)
     serving.serve(cluster)
     serving.verify()
     if chosen.way is Way.PLANNED:

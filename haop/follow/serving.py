@@ -1,5 +1,8 @@
 """A promotion serves the clients first: their routes and the application do not wait for standby and backups."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from haop.adoption import service
 from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
@@ -10,6 +13,7 @@ from haop.follow.promotion_plan import Plan, Way
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
+from haop.operations import wishes
 from haop.operations.apply import apply
 from haop.pooler.config import poolers
 from haop.pooler.feature import FEATURE as POOLER
@@ -68,6 +72,17 @@ class Serving:
         if self._application:
             self._start(self._application)
         return True
+
+    @contextmanager
+    def despite_errors(self) -> Iterator[None]:
+        """An error after the promotion must not leave the application stopped on both machines."""
+        try:
+            yield
+        except (HaopError, OSError):
+            if (stage := relation.stage_of(self._project.records)) and stage.claims_writes:
+                with tolerated("the application was not started", HaopError, OSError):
+                    self.serve(Cluster.of(wishes.applied_project(self._project.root).whole))
+            raise
 
     def verify(self) -> None:
         """At the end, when an application that cannot work has had the time to fail."""

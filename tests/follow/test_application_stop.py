@@ -1,6 +1,7 @@
 """Who agrees to the application's start, and when a source stops its application and starts it again."""
 
 import threading
+import time
 from contextlib import closing, nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
@@ -175,6 +176,7 @@ def test_only_a_job_may_have_ended():
         container("web", state="exited"),
         container("seed", state="exited", exit_code=2),
         container("worker", state="restarting"),
+        container("slow", restarts=2, started_at=time.time() - 10),
         container("proxy", health="unhealthy"),
     ]
-    assert [each.split()[0] for each in starting.problems(found, ["web"])] == ["web", "seed", "worker", "proxy"]
+    assert [each.split()[0] for each in starting.problems(found, ["web"])] == ["web", "seed", "worker", "slow", "proxy"]

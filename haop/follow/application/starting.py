@@ -22,7 +22,8 @@ from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
-_STEADY_SECONDS, _SETTLE_SECONDS, _HEALTH_SECONDS = 5.0, 30.0, 600.0
+_STEADY_SECONDS, _RECOVERED_SECONDS = 5.0, 25.0  # for which a container must run; the latter once it has crashed
+_SETTLE_SECONDS, _HEALTH_SECONDS = 35.0, 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +71,10 @@ class Application:
     def start(self, progress: Progress) -> None:
         with progress.step("start the application"):
             if services := self._wanted():
+                with other_project.opened(self._lines.project.name) as docker:
+                    for each in docker.containers():
+                        if each.service in services and each.state == "restarting":  # Docker may wait for a minute
+                            docker.stop(each)
                 application.start(self._lines.project, *services)
 
     def require_running(self, progress: Progress) -> None:
@@ -123,4 +128,5 @@ def problems(containers: Sequence[Container], ran: Collection[str]) -> Iterator[
 
 
 def _is_unsteady(container: Container) -> bool:
-    return container.state == "restarting" or (container.runs and time.time() - container.started_at < _STEADY_SECONDS)
+    needed = _RECOVERED_SECONDS if container.restarts else _STEADY_SECONDS
+    return container.state == "restarting" or (container.runs and time.time() - container.started_at < needed)
