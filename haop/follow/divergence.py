@@ -20,7 +20,9 @@ def successor(project: Project) -> Position | None:
 
 def has_data(cluster: Cluster) -> bool:
     """Whether the first node has any. A new follower may have its adopted folder, but no container to look into it."""
-    return cluster.project.is_applied and cluster.engine.role_on_disk(cluster.project.spec.nodes[0].name) is not None
+    project = cluster.project
+    was_applied = project.records == project.home
+    return was_applied and cluster.engine.role_on_disk(project.spec.nodes[0].name) is not None
 
 
 def is_other_database(cluster: Cluster, system: str) -> bool:
