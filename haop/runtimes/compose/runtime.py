@@ -450,7 +450,8 @@ class ComposeRuntime(Runtime):
             self.stack.containers.pause(name)
 
     def resume(self, name: str) -> None:
-        if self.state(name).state is State.PAUSED:
+        found = self.stack.containers.inspect(name)  # `state` reads files, which fails once a mounted file has moved
+        if found and found["State"]["Paused"]:
             self.stack.containers.unpause(name)
 
     def containers(self, name: str) -> Containers:
