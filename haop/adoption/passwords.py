@@ -5,13 +5,12 @@ haop never writes such a password into `.env`, which is the operator's. It keeps
 """
 
 import json
-import logging
 import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -34,7 +33,6 @@ from haop.system import state_file
 from haop.system.tolerance import tolerated
 from haop.upgrade import databases
 
-_LOG = logging.getLogger(__name__)
 # A password in a URL, or in a connection string of libpq, JDBC or .NET.
 _EMBEDDED = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
 _NAMES_A_SECRET = re.compile(r"(?i)pass|pwd|secret|^$")  # a file of `secrets` has no name here
@@ -129,25 +127,14 @@ def after_promotion(cluster: Cluster, stored: Mapping[str, str], earlier: Mappin
     """
     of_env = {role: each for role, each in _of_env(cluster).items() if role in stored}
     before, held, agreed = cluster.accounts.held_passwords, {}, dict(of_env)
-    in_stack = cache(partial(of_stack, cluster))  # it runs Compose, while the application waits
     for role, password in of_env.items():
         fits = partial(roles.matches, stored[role], role)
         known = [password, *earlier[role], *filter(None, [before.get(role)])]
-        if known == [password] and fits(password):
-            continue
-        present = next(filter(fits, (*known, *in_stack())), None)
+        present = next(filter(fits, known), None) or next(filter(fits, of_stack(cluster)), None)
         if present and present != password:
             held[role] = present
             if present in earlier[role]:
                 agreed[role] = present
-        has_newer = agreed[role] != password and password in in_stack()
-        if not has_newer and present not in in_stack() and any(each in in_stack() for each in known):
-            _LOG.warning(
-                "your application's files here have a password of %s that was retired on the other machine; "
-                "write the present one%s into them, then: docker compose up --detach",
-                role,
-                f", which is in {cluster.project.root / ENV}," if present == password else "",
-            )
     _write(cluster, HELD_PASSWORDS, held)
     _write(cluster, AGREED_PASSWORDS, agreed)
 

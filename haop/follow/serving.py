@@ -8,7 +8,7 @@ from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
-from haop.follow.application import containers, starting, stopping
+from haop.follow.application import containers, readiness, starting, stopping
 from haop.follow.promotion_plan import Plan, Way
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
@@ -17,7 +17,7 @@ from haop.operations import wishes
 from haop.operations.apply import apply
 from haop.pooler.config import poolers
 from haop.pooler.feature import FEATURE as POOLER
-from haop.project import Project, relation
+from haop.project import ENV, Project, relation
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -71,6 +71,8 @@ class Serving:
         self._was_tried, self.failure = True, None
         if self._application:
             self._start(self._application)
+            with tolerated("the application's password was not examined", HaopError, OSError):
+                self._examine_passwords(cluster, primary.name)
         return True
 
     @contextmanager
@@ -114,6 +116,21 @@ class Serving:
         if missing := application.missing():
             operator.warn(f"not started, because the Compose files here lack them: {', '.join(missing)}")
         operator.remark("the application is started: point your DNS name or load balancer at this machine")
+
+    def _examine_passwords(self, cluster: Cluster, primary: str) -> None:
+        """Its files may be older or newer than the data. A locked-out application often keeps running."""
+        lines = lines_of(self._project)
+        assert lines
+        hint = Hint(
+            f"write the password that worked on {self._chosen.peer} into your application's files, and into "
+            f"{self._project.root / ENV} as DATABASE_PASSWORD; or a new one into both; then: haop up",
+            "up",
+        )
+        for login in readiness.refused_logins(cluster, primary, lines):
+            message = f"the database does not accept the password that {login.service} has in {login.variable}"
+            self._operator.warn(message, hint)
+            if login.service != lines.service:  # else the application may have the right one elsewhere
+                self._fail(HaopError(message, hint=hint))
 
     def _fail(self, error: HaopError) -> None:
         if self._chosen.starts_application:

@@ -35,13 +35,14 @@ services:
     restart: always
     depends_on: {db: {condition: service_healthy}, cache: {condition: service_started}}
     volumes: ["./uploads:/uploads"]
+    environment: {DATABASE_URL: "postgres://app:secret@db/app"}
     entrypoint:
       - sh
       - -ec
       - |
         trap 'sleep 1; date +%s%N >/uploads/last; exit 0' TERM
         test ! -e /uploads/broken
-        psql postgres://app:secret@db/app -c 'CREATE TEMPORARY TABLE started ()'
+        psql "$$DATABASE_URL" -c 'CREATE TEMPORARY TABLE started ()'
         sleep infinity & wait
 volumes: {data: {}}
 """
@@ -142,3 +143,16 @@ def test_yes_alone_copies_the_last_files_and_prints_the_command(pair):
     (follower.folder / "uploads/new").touch()
     assert "haop stops the application here" in source.transcript("follow", "--yes").stderr
     assert (running(source), policy(source), (source.folder / "uploads/new").exists()) == (set(), "no", True)
+
+
+def test_retired_password_in_the_files_is_named_and_not_set_again(pair):
+    source, follower = by_role(pair)
+    source.haop("psql", "-c", "ALTER ROLE app PASSWORD 'present'")
+    said = " ".join(follower.transcript(*START, code=1).stderr.split())
+    assert "does not accept the password that web has in DATABASE_URL" in said, said
+    follower.try_haop("up")
+    assert "retired" in follower.await_finding("application-refused")["hint"]
+    file = follower.folder / "compose.yaml"
+    file.write_text(file.read_text().replace("app:secret@", "app:present@"))
+    follower.haop("promote", "--start-application")
+    assert running(follower) == SERVICES

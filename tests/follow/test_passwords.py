@@ -35,27 +35,26 @@ def adopted(records, password):
 
 # Each letter is a password. `env` has those of the source's `.env`, in their order.
 @pytest.mark.parametrize(
-    ("data", "env", "stack", "held", "result", "warns"),
+    ("data", "env", "stack", "held", "result"),
     [
-        pytest.param("b", "a", "a", "", "b", True, id="stale files"),
-        pytest.param("b", "a", "ab", "", "b", False, id="old container"),
-        pytest.param("b", "a", "", "", "b", False, id="kept elsewhere"),
-        pytest.param("b", "ab", "a", "", "b", True, id="only .env has arrived"),
-        pytest.param("c", "ab", "b", "", "c", True, id="changed again without .env"),
-        pytest.param("c", "a", "b", "b", "c", True, id="way back"),
-        pytest.param("c", "ac", "b", "b", "c", True, id="way back with .env"),
-        pytest.param("b", "abc", "ac", "", "c", False, id="second change not replayed"),
-        pytest.param("a", "ab", "a", "", "a", False, id="the application has not changed yet"),
+        pytest.param("b", "a", "a", "", "b", id="stale files"),
+        pytest.param("b", "a", "ab", "", "b", id="old container"),
+        pytest.param("b", "a", "", "", "b", id="kept elsewhere"),
+        pytest.param("b", "ab", "a", "", "b", id="only .env has arrived"),
+        pytest.param("c", "ab", "b", "", "c", id="changed again without .env"),
+        pytest.param("c", "a", "b", "b", "c", id="way back"),
+        pytest.param("c", "ac", "b", "b", "c", id="way back with .env"),
+        pytest.param("b", "abc", "ac", "", "c", id="second change not replayed"),
+        pytest.param("a", "ab", "a", "", "a", id="the application has not changed yet"),
     ],
 )
-def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, held, result, warns):
-    server, log = {"shop": data}, Mock()
+def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, held, result):
+    server = {"shop": data}
     monkeypatch.setattr(roles, "verifiers", lambda *_: dict(server))
     monkeypatch.setattr(roles, "matches", lambda verifier, _, password: verifier == password)
     monkeypatch.setattr(roles, "ensure_passwords", lambda _, wanted: server.update(wanted))
     monkeypatch.setattr(of_application.databases, "primary", nullcontext)
     monkeypatch.setattr(of_application, "of_stack", lambda _: [*stack])
-    monkeypatch.setattr(of_application, "_LOG", log)
     for password in env:
         stored.note_earlier_passwords(tmp_path, relation.THEIRS, files(password))
         stored.write(tmp_path, relation.THEIRS, files(password))
@@ -67,7 +66,6 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
     for may_set in (True, False, True):
         of_application.follow(cluster, may_set=may_set)
         assert server == {"shop": result}
-    assert log.warning.called == warns
     stack = "z"  # the way out for an operator who does not know the present one
     of_application.follow(adopted(tmp_path, "z"), may_set=True)
     assert server == {"shop": "z"}

@@ -74,6 +74,14 @@ def of_copy(project: Project, own: Relation) -> Iterator[Problem]:
         yield Problem("files", finding.message, finding.hint)
 
 
+def refused_logins(cluster: Cluster, node: str, lines: Override) -> list[logins.Login]:
+    """The passwords in the application's files that this node does not accept."""
+    with cluster.connected(node) as session:
+        verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
+    found = logins.examine(application.configuration(lines.project), lines.service, verifiers)
+    return [each for each in found if not each.is_accepted]
+
+
 class Stack:
     """The application's Compose project on the follower."""
 
