@@ -89,6 +89,6 @@ def _readiness(found: Readiness) -> Iterator[str]:
         if found.is_password_checked:
             yield "the database accepts the application's password"
         else:
-            yield "not checked: the application's password; haop found none in its variables and secrets"
+            yield "not checked: the application's password, which is in none of its variables and secrets"
     if not found.copies_files:
         yield "haop does not copy the application's files; to change that: haop follow --files"

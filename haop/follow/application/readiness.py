@@ -114,7 +114,9 @@ class Stack:
         named = config["services"].get(self._lines.service, {}).get("labels", {}).get(GUEST)
         if named != self._cluster:
             fault = f"lead to the cluster {named}" if named else "are missing"
-            hint = f"write them again: {follow_command(self._own)}"
+            hint = f"write them again: {follow_command(self._own)} --files"
+            if named:
+                hint = f"delete them from that file, and {hint}"
             yield Problem("lines", f"haop's lines in {self._lines.file} {fault}", hint)
 
     def _images(self, config: Mapping[str, Any]) -> Iterator[Problem]:
@@ -127,9 +129,8 @@ class Stack:
             if image in builders:
                 hint = self._compose(f"build {builders[image]}")
             else:
-                hint = (
-                    f"docker pull {quote(image)}; if only {self._own.peer} has it: docker save there, docker load here"
-                )
+                hint = f"pull it: docker pull {quote(image)}"
+            hint = f"get the one that {self._own.peer} runs: {follow_command(self._own)} --files; or {hint}"
             yield Problem("image", f"the image {image} of {name} is not on this machine", hint)
 
     def _paths(self, config: Mapping[str, Any]) -> Iterator[Problem]:
