@@ -225,6 +225,15 @@ def is_running(containers: Containers, container: str) -> bool:
     return False
 
 
+def users_of(containers: Containers, container: str) -> list[str]:
+    """The user that any container starts as, and the uids of its processes."""
+    client, users = containers.client, []
+    with translate_errors("list the processes of a container"), suppress(APIError):  # it does not run
+        users.append(client.inspect_container(container)["Config"]["User"].partition(":")[0])
+        users += [process[-1] for process in client.top(container, "-eo pid,uid")["Processes"] or ()]
+    return users
+
+
 def labelled(containers: Containers, label: str) -> dict[str, dict[str, str]]:
     """The containers with that label, of any project, each with all its labels."""
     with translate_errors("list containers"):

@@ -46,9 +46,18 @@ def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status
         progress: reports each step.
         rebuild: replace the node's data by a new clone, once that is complete.
     """
-    if (adoption := Record.read(cluster.project.root)) and adoption.override:
-        cluster = renamed.follow(cluster, adoption, progress)
+    cluster = _follow_rename(cluster, progress)
     return _start(*prepare(cluster, progress), progress, rebuild=rebuild)
+
+
+def _follow_rename(cluster: Cluster, progress: Progress) -> Cluster:
+    project = cluster.project
+    if not ((adoption := Record.read(project.root)) and adoption.override):
+        return cluster
+    if renamed.has_moved(adoption.override, project.root):
+        for name in project.whole.spec.application.sidecars:  # a promotion would start it in the former project
+            cluster.runtime.containers(name).remove(name)
+    return renamed.follow(cluster, adoption, progress)
 
 
 def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, rebuild: bool) -> status.Assessment:

@@ -3,11 +3,12 @@
 import itertools
 import tomllib
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from haop.errors import Refused
-from haop.follow import configuration, findings, roles
+from haop.follow import configuration, divergence, findings, roles
 from haop.follow.remote import Remote
 from haop.project.relation import Contact, Position, Relation, Report, Stage
 
@@ -116,3 +117,11 @@ def test_other_forms_of_a_source_are_refused_and_not_repeated(url):
     with pytest.raises(Refused) as refusal:
         Remote.parse(url)
     assert "secret" not in refusal.value.message
+
+
+def test_a_follower_that_was_never_applied_has_no_data_whatever_its_adopted_folder_suggests(tmp_path):
+    cluster = Mock(project=Mock(home=tmp_path / "home", records=tmp_path / ".haop", spec=Mock(nodes=[Mock()])))
+    assert not divergence.is_other_database(cluster, "7")
+    cluster.engine.role_on_disk.assert_not_called()  # it needs stack/, which is not rendered yet
+    cluster.project.records = cluster.project.home
+    assert divergence.has_data(cluster)

@@ -7,8 +7,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from docker.types import LogConfig, Mount
-
 from haop.docker import temporary, volumes
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
@@ -45,7 +43,8 @@ def measure(places: Places, exclude: Collection[str], image: str) -> dict[str, S
         if not exists:
             continue
         source = place.location if place.is_volume else nearest_visible(place.location)
-        mounts.append(Mount(f"/places/{number}", source, "volume" if place.is_volume else "bind", read_only=True))
+        kind = "volume" if place.is_volume else "bind"
+        mounts.append({"Type": kind, "Source": source, "Target": f"/places/{number}", "ReadOnly": True})
         path = str(PurePosixPath(f"/places/{number}", os.path.relpath(place.location, source)))
         script.append(shlex.join(["measure", path, *_pruned(path, place, places, exclude)]))
         names.append(place.name)
@@ -56,7 +55,7 @@ def measure(places: Places, exclude: Collection[str], image: str) -> dict[str, S
         "cap_drop": ["ALL"],
         "cap_add": ["DAC_OVERRIDE"],
         "security_opt": ["no-new-privileges:true", "label:disable"],
-        "log_config": LogConfig(type="json-file"),
+        "log_config": {"type": "json-file"},
     }
     container = temporary.container(client, image, ("sh", "-c", "\n".join(script)), host, user="0")
     with translate_errors("measure the application's files"), container as created:

@@ -8,9 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from docker.errors import APIError
-
 from haop.adoption.record import Record
+from haop.docker import helpers
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.errors import CommandFailed
@@ -185,9 +184,7 @@ def _users(docker: Containers, service: Mapping[str, Any], containers: Sequence[
     named = [service.get("user", "").partition(":")[0]]
     named += [value for key, value in service.get("environment", {}).items() if key.endswith("UID")]
     for container in containers:
-        with translate_errors("list the processes of a container"), suppress(APIError):  # it does not run
-            named.append(docker.client.inspect_container(container["Id"])["Config"]["User"].partition(":")[0])
-            named += [process[-1] for process in docker.client.top(container["Id"], "-eo pid,uid")["Processes"] or ()]
+        named += helpers.users_of(docker, container["Id"])
     return (int(each) for each in named if each and each.isdecimal())
 
 
