@@ -6,8 +6,10 @@ import secrets
 import pytest
 
 from haop.cluster import Cluster
-from haop.follow.application import places
+from haop.follow.application import containers, places, readiness
 from haop.project import copied_files, find, load
+from haop.system.progress import NO_PROGRESS
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.follow.pair import ssh_to_here
@@ -104,3 +106,43 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     container = copied_files.container_name(load(find(second.folder)).spec.name)
     assert not stacks.docker("ps", "--all", "--quiet", f"--filter=name={container}")
     assert (second.folder / ".env").read_text() == "PASSWORD=secret"
+
+
+def problems_of(machine):
+    return readiness.examine(Cluster.of(load(find(machine.folder))), "db1").problems
+
+
+def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application(machines):
+    first, second, follow = machines
+    compose = first.folder / "compose.yaml"
+    compose.write_text(compose.read_text().replace("    init: true\n", "    init: true\n    env_file: web.env\n"))
+    (first.folder / "web.env").write_text("URL=postgres://app:secret@db/app")
+    second.haop(*follow, "--files", "--yes")
+    assert "accepts the application's password" in second.haop("drill", "follower")
+    for machine in (first, second):
+        assert machine.status()["follow"]["files"]["age_seconds"] < 120
+
+    (second.folder / "web.env").write_text("URL=postgres://app:retired@db/app")
+    cluster = Cluster.of(load(find(second.folder)))
+    containers.copy_now(cluster, NO_PROGRESS)
+    assert "./web.env" in second.haop("promote", "--dry-run")
+    wait_until(lambda: "./web.env" in first.haop("status"), deadline=30, waiting_for="the follower's report")
+    assert "password that web has in URL" in second.haop("drill", "follower", code=3)
+
+    stacks.docker("kill", stacks.container(Cluster.of(load(find(first.folder))), "guard"))
+    stacks.docker("kill", stacks.container(Cluster.of(load(find(first.folder))), "link"))
+    assert "the application's files here are of 20" in second.transcript("promote", "--yes", code=2).stderr
+
+    lacking = {"build": "web", "volumes": ["./none:/a", "shared:/b"], "networks": ["proxy"], "secrets": ["key"]}
+    external = {"external": True, "name": f"{first.folder.name}-none"}
+    stack = {
+        "services": {"db": {"image": "postgres:18"}, "other": lacking},
+        "volumes": {"shared": external},
+        "networks": {"proxy": external},
+        "secrets": {"key": {"file": "key"}},
+    }
+    (second.folder / "web.env").unlink()
+    assert [each.check for each in problems_of(second)] == ["compose"]
+    (second.folder / "compose.yaml").write_text(json.dumps(stack))
+    (second.folder / "compose.override.yaml").unlink(missing_ok=True)
+    assert [each.check for each in problems_of(second)] == ["lines", "image", "path", "path", "volume", "network"]
