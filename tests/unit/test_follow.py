@@ -3,6 +3,7 @@
 import itertools
 import tomllib
 from dataclasses import replace
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -120,7 +121,9 @@ def test_other_forms_of_a_source_are_refused_and_not_repeated(url):
 
 
 def test_a_follower_that_was_never_applied_has_no_data_whatever_its_adopted_folder_suggests(tmp_path):
-    cluster = Mock(project=Mock(home=tmp_path / "home", records=tmp_path / ".haop", spec=Mock(nodes=[Mock()])))
+    cluster = Mock(
+        project=SimpleNamespace(home=tmp_path / "home", records=tmp_path / ".haop", spec=Mock(nodes=[Mock()]))
+    )
     assert not divergence.is_other_database(cluster, "7")
     cluster.engine.role_on_disk.assert_not_called()  # it needs stack/, which is not rendered yet
     cluster.project.records = cluster.project.home

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from haop import project
-from haop.adoption import gitignore, image, override, override_text
+from haop.adoption import gitignore, image, markers, override, override_text
 from haop.adoption.record import ComposeProject, Override
 from haop.endpoint import guest
 from haop.model import named_folder
@@ -78,7 +78,7 @@ def spec(name="shop", *, over_hosts=False, endpoint="", image="postgres:17"):
 def rendered(folder="haop", cluster="shop"):
     values = {"service": "db", "project": "app", "mount": "/data", "variables": {}, "on_default": True}
     values |= {"keys": guest.KEYS, "entries": override_text.entries(spec(cluster))}
-    frame = {"heading": override_text.heading(folder, "db"), "end": override_text.END}
+    frame = {"heading": override_text.heading(folder, "db"), "end": markers.END}
     text = rendering.override({**values, **frame, "folder": folder, "cluster": cluster})
     return override_text.for_cluster(text, spec(cluster), None)
 
