@@ -63,7 +63,7 @@ def pair():
             yield made
         finally:
             for machine in (made.second, first):
-                machine.attempt("docker", "compose", "--profile=*", "down", "--timeout=0")
+                machine.attempt("docker", "compose", "--profile=*", "down", "--volumes", "--timeout=0")
                 for config in machine.folder.glob("*/haop.toml"):
                     support.destroy(Cluster.of(stacks.loaded(config.parent).project.whole))
                 machine.attempt("docker", "volume", "rm", f"{machine.folder.name}_data")

@@ -22,7 +22,7 @@ from tests.observed import haop_toml
 
 pytestmark = pytest.mark.quick
 
-LINES = SimpleNamespace(service="db", project=SimpleNamespace(name="shop"))
+LINES = SimpleNamespace(service="db", project=SimpleNamespace(name="shop", folder="/my shop"))
 
 
 def container(name, *needs, **fields):
@@ -73,7 +73,7 @@ def docker(monkeypatch):
 
 @pytest.fixture
 def project(tmp_path, monkeypatch, docker):
-    for module in (stopping, promotion_plan):
+    for module in (starting, stopping, promotion_plan):
         monkeypatch.setattr(module, "lines_of", lambda _project: LINES)
     monkeypatch.setattr(lease.locks, "command", lambda _project: None)
     relation.write(tmp_path, Relation(stage=Stage.FOLLOWER, peer="first", term=4))
@@ -180,3 +180,16 @@ def test_only_a_job_may_have_ended():
         container("proxy", health="unhealthy"),
     ]
     assert [each.split()[0] for each in starting.problems(found, ["web"])] == ["web", "seed", "worker", "slow", "proxy"]
+
+
+@pytest.mark.parametrize(
+    ("ran", "health", "ending"),
+    [(["web"], "healthy", ""), (["job", "web", "gone"], "", " job web"), (["web"], "unhealthy", " --no-deps web")],
+)
+def test_printed_command_starts_what_ran(project, docker, monkeypatch, *, ran, health, ending):
+    docker.found["db"] = container("db", health=health)
+    monkeypatch.setattr(starting, "compose_command", lambda _lines: "docker compose up")
+    monkeypatch.setattr(starting.override, "is_written", lambda _lines: True)
+    monkeypatch.setattr(starting.application, "service_names", lambda _project: ["db", "job", "web"])
+    monkeypatch.setattr(starting.application, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
+    assert starting.Application(project, ran).command() == f"cd '/my shop' && docker compose up{ending}"

@@ -15,7 +15,7 @@ from haop.adoption.record import Override
 from haop.adoption.start import command as compose_command
 from haop.docker import other_project
 from haop.docker.other_project import Container
-from haop.errors import CommandFailed, DeadlineExceeded, HaopError
+from haop.errors import DeadlineExceeded, HaopError
 from haop.model.hint import Hint
 from haop.project import Project
 from haop.project.record_file import RecordFile
@@ -54,8 +54,12 @@ class Application:
     def command(self) -> str:
         """What the operator would type."""
         lines, names = self._lines, []
-        with suppress(CommandFailed):  # the command shows why
-            if (known := self._known()) and not {*known} <= {*application.configuration(lines.project)["services"]}:
+        with suppress(HaopError), other_project.opened(lines.project.name) as docker:  # the command shows why
+            known = self._known()
+            # It has had no primary. Until its next check, Compose would refuse to start what depends on it.
+            if any(each.service == lines.service and each.health == "unhealthy" for each in docker.containers()):
+                names = ["--no-deps", *self._wanted()]
+            elif known and not {*known} <= {*application.configuration(lines.project)["services"]}:
                 names = known  # some have a profile
         return " ".join(["cd", shlex.quote(lines.project.folder), "&&", compose_command(lines), *names])
 
