@@ -115,6 +115,7 @@ def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec
     if chosen.way is Way.PLANNED:
         with progress.step(f"wait for {chosen.peer} to follow"):
             follower.await_contact(cluster.project, _is_followed, 60)
+    if chosen.way is Way.PLANNED or chosen.starts_application:  # the waits have outdated the status
         restarts = (each for each in assessment.findings if each.code == "restart-needed")  # only `up` finds it
         found = status.observe(cluster)
         assessment = replace(found, findings=(*found.findings, *restarts), refused_writes=assessment.refused_writes)
