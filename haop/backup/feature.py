@@ -142,14 +142,21 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
             hint="haop logs",
         )
         raise  # the other findings of backups are unknown, not over
-    if planned_work.was_promoted_within(cluster.project, _CATCHING_UP):  # the times are those of its last turn
-        found = replace(found, newest=None, offsite_synced_at=None)
+    if promoted_at := planned_work.promotion_within(cluster.project, _CATCHING_UP):
+        found = _without_last_turn(found, promoted_at)
     yield from assess(
         found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times), service=name
     )
 
 
 FEATURE = BackupFeature()
+
+
+def _without_last_turn(found: "Health", promoted_at: datetime) -> "Health":
+    """The times before a promotion are those of this machine's last turn as the source."""
+    if found.offsite_synced_at and found.offsite_synced_at < promoted_at:
+        found = replace(found, offsite_synced_at=None)
+    return replace(found, newest=None)
 
 
 def _renew_passwords(cluster: Cluster, name: str, progress: Progress) -> None:

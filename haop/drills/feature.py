@@ -26,7 +26,7 @@ class DrillsFeature(Feature):
         last = cluster.project.last_drill_at() if every else None
         if not every or (last and (SYSTEM_CLOCK.now() - last).total_seconds() <= every):
             return ()
-        if planned_work.was_promoted_within(cluster.project, timedelta(seconds=every)):
+        if planned_work.promotion_within(cluster.project, timedelta(seconds=every)):
             return ()
         ago = f"the last one was {elapsed(last, SYSTEM_CLOCK.now())} ago" if last else "there was none yet"
         production = cluster.project.spec.environment == "production"

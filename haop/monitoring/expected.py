@@ -1,6 +1,6 @@
-"""The findings that planned work causes in a cluster with a second machine. They raise no alert while it goes on.
+"""The findings that planned work causes in a cluster with a second machine. They send no message while it goes on.
 
-`haop status` shows them nevertheless. If the work fails, or takes too long, they raise their alerts.
+`haop status` and the metrics show them nevertheless. If the work fails, or takes too long, they raise their alerts.
 """
 
 from collections.abc import Iterable
@@ -16,16 +16,11 @@ _OUTAGE_SECONDS, _REBUILDING_SECONDS = 180.0, 6 * 3600.0
 _RESTARTS = {STACK_STOPPED, "up", "restart"}
 _NO_PRIMARY = {"no-primary", "source-no-primary", "source-stopped"}
 _NEVER_PLANNED = {
-    "commits-lost",
-    "disk-full",
-    "disk-short",
-    "disk-unwritable",
-    "fence-broken",
-    "follower-silent",
-    "source-silent",
-    "superseded",
-    "two-primaries",
-}
+    "backup-disk-full", "backup-second-writer", "certificate-ends", "commits-lost", "connections-full",
+    "connections-high", "connections-short", "deadlocks", "disk-filling", "disk-full", "disk-short", "disk-unwritable",
+    "fence-broken", "fence-failed", "follower-silent", "out-of-memory", "record-damaged", "source-silent", "superseded",
+    "transaction-id-age", "two-primaries",
+}  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

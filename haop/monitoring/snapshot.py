@@ -122,9 +122,8 @@ class Snapshot:
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """Those of `haop status`, and the hazards; without those of planned work."""
-        found = (*self._status_findings, *(slow.hazards if (slow := self._current_slow) else ()))
-        return self._expected.others(found)
+        """Those of `haop status`, and the hazards."""
+        return (*self._status_findings, *(slow.hazards if (slow := self._current_slow) else ()))
 
     @property
     def _expected(self) -> Expected:
@@ -172,7 +171,7 @@ class Snapshot:
         has_gap = not slow or any(
             finding.code == NOT_EXAMINED for finding in (*slow.assessment.findings, *slow.hazards)
         )
-        return (self.status.primary is not None or self.spec.follows) and not has_gap and self._expected == NOTHING
+        return (self.status.primary is not None or self.spec.follows) and not has_gap
 
     @property
     def failovers(self) -> list[Event]:
@@ -185,11 +184,11 @@ class Snapshot:
         return Observation(
             machine=", ".join(host.name for host in self.spec.hosts.machines) or platform.node(),
             hosts={name: self.spec.host_of(name) for name in services},
-            findings=self.findings,
+            findings=self._expected.others(self.findings),
             events=tuple(event for event in self.events if now - event.at < tracker.RECENT),
             primary=primary.name if primary else None,
             commits_wait=bool(primary and commits_wait(self.spec, primary.server)),
-            complete=self.is_complete,
+            complete=self.is_complete and self._expected == NOTHING,
             source=self._source,
         )
 

@@ -5,7 +5,7 @@ The guard keeps renewing a note in the link's folder, and the link reports it. A
 
 import time
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 
 from haop.project import Project, locks, relation
@@ -38,13 +38,13 @@ def running_command(project: Project) -> str | None:
     return record.get("command") if record else None
 
 
-def was_promoted_within(project: Project, span: timedelta) -> bool:
-    """Before that, backups and drills were the other machine's work."""
+def promotion_within(project: Project, span: timedelta) -> datetime | None:
+    """When this machine was last promoted. Before that, backups and drills were the other machine's work."""
     if project.spec.has_link:
         now = SYSTEM_CLOCK.now()
         for event in project.newest_events():
             if now - event.at > span:
                 break
             if (event.action, event.outcome) == (PROMOTE, "done"):
-                return True
-    return False
+                return event.at
+    return None

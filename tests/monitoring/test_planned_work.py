@@ -2,12 +2,13 @@
 
 import os
 import time
-from dataclasses import replace
+from dataclasses import make_dataclass, replace
 from datetime import timedelta
 from unittest.mock import Mock
 
 import pytest
 
+from haop.backup.feature import _without_last_turn
 from haop.errors import ConnectionFailed
 from haop.follow import announcement, findings
 from haop.follow.config import Link
@@ -28,8 +29,8 @@ from tests.observed import cluster, haop_toml, primary, standby
 pytestmark = pytest.mark.quick
 
 AT = Position(system="1", version=180001, timeline=1, lsn=2**26)
-CODES = {"no-primary", "source-no-primary", "unreachable", "addon-down", "disk-full", "source-silent"}
-REAL = {"disk-full", "source-silent"}
+REAL = {"disk-full", "source-silent", "out-of-memory", "connections-short", "backup-disk-full"}
+CODES = {"no-primary", "source-no-primary", "unreachable", "addon-down", *REAL}
 
 
 def contact_of(stage, theirs, *, silent=0, **reported):
@@ -122,7 +123,12 @@ def test_former_source_has_a_message_only_after_a_hand_over(machine):
 def test_promotion_counts_only_for_a_time(machine):
     project = machine(Stage.SOURCE, Stage.FOLLOWER)
     project.record(PROMOTE, "done", at=SYSTEM_CLOCK.now() - timedelta(hours=2))
-    assert [planned_work.was_promoted_within(project, timedelta(hours=each)) for each in (1, 3)] == [False, True]
+    assert [bool(planned_work.promotion_within(project, timedelta(hours=each))) for each in (1, 3)] == [False, True]
+
+
+def test_offsite_copy_after_a_promotion_keeps_its_time():
+    health = make_dataclass("Health", ["newest", "offsite_synced_at"])
+    assert [_without_last_turn(health(None, at), 2).offsite_synced_at for at in (1, 3)] == [None, 3]
 
 
 @pytest.mark.parametrize(
@@ -146,7 +152,10 @@ def test_findings_of_a_slow_refresh_do_not_outlast_their_cause(code, during, pos
     unknown = {"vitals": {}, "paused": False, "events": (), "drilled_at": None, "is_overdue": False}
     contact = contact_of(Stage.FOLLOWER, Stage.SOURCE, position=position)
     snapshot = Snapshot(spec=haop_toml(), status=status, slow=slow, contact=contact, **unknown)
-    assert ([each.code for each in snapshot.findings], snapshot.is_complete) == (left, is_complete)
+    seen = snapshot.observation
+    assert ([each.code for each in seen.findings], seen.complete) == (left, is_complete)
+    if during.rebuilding:  # the metrics hold nothing back
+        assert (snapshot.findings, snapshot.is_complete) == ((finding(code),), True)
 
 
 def test_notifier_waits_only_for_a_restart_that_the_guard_has_announced(folder, monkeypatch):
