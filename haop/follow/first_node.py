@@ -1,5 +1,6 @@
 """Promotes the node of a follower, whichever settings and passwords its WAL has."""
 
+import logging
 from contextlib import ExitStack
 
 from haop.adoption import passwords as of_application
@@ -9,10 +10,12 @@ from haop.errors import ConnectionFailed
 from haop.follow import follower, passwords
 from haop.model.status import FULL, Unreachable
 from haop.operations.apply import apply
-from haop.postgres.connection import connected
+from haop.postgres import settings
+from haop.postgres.connection import BoundedConnection, connected
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
 
+_LOG = logging.getLogger(__name__)
 _ATTEMPTS = 12
 
 
@@ -23,6 +26,7 @@ def promote(cluster: Cluster, *, is_lossless: bool) -> Cluster:
         endpoint = cluster.runtime.endpoint(cluster.project.spec.nodes[0].name)
         with connected(endpoint, cluster.accounts.admin, answer_seconds=30) as primary:
             settled = passwords.settle(cluster, primary)
+            _warn_of_limits(primary)
     if settled is not cluster:
         settled = apply(settled, NO_PROGRESS).cluster
     if settled.project.spec.application.shares_machine:
@@ -52,3 +56,13 @@ def _use_certificate(cluster: Cluster, access: ExitStack) -> None:
     login = primary_setup.certified_login(cluster.project, cluster.runtime, cluster.accounts.admin)
     cluster.accounts.certified = access.enter_context(login)
     access.callback(setattr, cluster.accounts, "certified", None)
+
+
+def _warn_of_limits(primary: BoundedConnection) -> None:
+    """The node script raises them only for a standby. Whether the source has lowered one on purpose is unknown."""
+    if limits := [f"{each.name} = {each.current}" for each in settings.read_pending(primary) if each.lowered]:
+        _LOG.warning(
+            "the next restart lowers limits that the other machine had; to keep them, write under "
+            "[postgres.parameters] in haop.toml: %s; then: haop up",
+            ", ".join(limits),
+        )

@@ -54,6 +54,7 @@ def settle(cluster: Cluster, primary: BoundedConnection) -> Cluster:
     """Make `.env` and the promoted data agree, without setting a password back. The caller applies a changed result.
 
     If the data have an unknown password, a role of the application keeps it, and one of haop's own gets a new one.
+    Anybody may log in as postgres, so haop leaves that role alone, and creates its own superuser.
     """
     project, values = cluster.project, cluster.secrets.values
     own = _own_keys(cluster)
@@ -62,9 +63,18 @@ def settle(cluster: Cluster, primary: BoundedConnection) -> Cluster:
     earlier = {role: known.get(keys[role], []) for role in verifiers}
     wanted = {role: values[keys[role]] for role in verifiers}
     unknown = _unknown(verifiers, wanted, earlier, retired_passwords.read(project))
+    if SUPERUSER in unknown and SUPERUSER in own:
+        _LOG.warning("%s keeps its password from the other machine; haop logs in as %s instead", SUPERUSER, ADMIN)
+        del own[SUPERUSER]
+        own[ADMIN] = ADMIN_KEY
+        unknown.append(ADMIN)
     retired_passwords.write(project, {role: wanted[role] for role in unknown if role not in own})
-    if renewed := [role for role in unknown if role in own]:
-        cluster = _with_new_passwords(cluster, {role: own[role] for role in renewed})
+    if renewed := [own[role] for role in unknown if role in own]:
+        cluster = _with_new_passwords(cluster, renewed)
+    if ADMIN in own and ADMIN not in verifiers:
+        primary.execute("SET synchronous_commit = local")  # there is no standby yet
+        roles.ensure_superuser(primary, ADMIN, cluster.secrets.admin_password)
+        record(project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
     due = {role: cluster.secrets.values[key] for role, key in keys.items()}
     if project.spec.application.service:
         of_application.after_promotion(cluster, verifiers, earlier)
@@ -104,11 +114,7 @@ def _unknown(
     return found
 
 
-def _with_new_passwords(cluster: Cluster, keys: Mapping[str, str]) -> Cluster:
-    changes = {key: secrets.token_hex(24) for key in keys.values()}
-    if cluster.project.spec.owner in keys:
-        changes["DATABASE_PASSWORD"] = changes["POSTGRES_PASSWORD"]
-    _LOG.warning(
-        "the last password of %s had not arrived here; new in %s: %s", ", ".join(keys), ENV, ", ".join(changes)
-    )
+def _with_new_passwords(cluster: Cluster, keys: Sequence[str]) -> Cluster:
+    changes = {key: secrets.token_hex(24) for key in keys}
+    _LOG.warning("not all of haop's last passwords had arrived here; new in %s: %s", ENV, ", ".join(keys))
     return saved(cluster.edited(Edit(ENV, partial(env_file.with_values, changes=changes))))

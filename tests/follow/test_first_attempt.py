@@ -111,8 +111,9 @@ def test_emergency_with_a_stopped_node_whose_wal_has_unknown_limits_and_password
     assert follower.notes() == expected
     assert follower.cluster.engine.observe().standbys
     assert has_password(follower, owner, "by hand")
-    assert not has_password(follower, "postgres", old.secrets.postgres_password)
+    assert "max_locks_per_transaction = 400" in said
 
     change_passwords(follower, {"DATABASE_PASSWORD": "by hand"})
     follower.try_haop("up")
+    assert has_password(follower, "postgres", "by hand")
     assert {each["code"] for each in follower.status()["findings"] if each["severity"] == "error"} == {"commits-lost"}
