@@ -110,12 +110,15 @@ def _replace(cluster: Cluster, lines: Override, progress: Progress, *, is_runnin
         ENDPOINT.after_up(cluster, progress)
 
 
-def start(cluster: Cluster, progress: Progress) -> None:
-    """Start the adopted service if it is stopped: only through it can haop see that the application works."""
+def start(cluster: Cluster, progress: Progress, *, renews: bool = False) -> None:
+    """Start the adopted service if it is stopped: only through it can haop see that the application works.
+
+    With `renews`, Compose also replaces a running container whose configuration has changed.
+    """
     state, name = Record.read(cluster.project.root), PrimaryEndpoint.name
     if not (state and state.override and override.is_written(state.override)):
         return
-    if cluster.runtime.state(name).state is not State.RUNNING:
+    if renews or cluster.runtime.state(name).state is not State.RUNNING:
         restore_files(cluster, progress)
         try:
             _start_container(cluster, state.override, progress)

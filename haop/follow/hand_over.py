@@ -24,32 +24,35 @@ class HandOver:
     def __init__(self, cluster: Cluster, chosen: Plan, operator: Operator) -> None:
         self._cluster, self._chosen, self._operator = cluster, chosen, operator
         self._peer, self._is_planned = chosen.peer, chosen.way is Way.PLANNED
-        self._ways_out = f"take the writes back on {chosen.peer}: haop promote; or go on here: {ACCEPT_LOSS}"
 
     def run(self, prepare: Callable[[Cluster], None]) -> bool:
         """Returns whether the node has the source's last record. `prepare` finds the source's Compose files here."""
-        without_files = f"go on without the last files: {ACCEPT_LOSS}"
-        self._copy_files(without_files)  # so that the last round is short
-        prepare(self._cluster)
+        if not self._chosen.ends_outage:
+            self._copy_files()  # so that the last round is short
+            prepare(self._cluster)
         has_primary = self._catch_up()
         if self._chosen.stops_application:
             with self._application_stopped():
-                self._copy_files(without_files)
+                self._copy_files()
                 return self._stop_writes(has_primary=has_primary)
         is_lossless = self._stop_writes(has_primary=has_primary)
-        self._copy_files(self._ways_out)  # the application runs there, but can commit no further upload
+        self._copy_files(has_yielded=True)  # the application runs there, but can commit no further upload
         return is_lossless
 
-    def _copy_files(self, otherwise: str) -> None:
+    def _copy_files(self, *, has_yielded: bool = False) -> None:
         if not places.copied(self._cluster.project):
             return
         try:
             containers.copy_now(self._cluster, self._operator)
         except HaopError as error:
-            if self._is_planned:
-                hint = Hint(f"{error.hint or 'repeat the command'}; or {otherwise}", includes=[error.hint])
-                raise HaopError(error.message, hint=hint) from error
-            self._operator.warn(f"the last files of {self._peer} may be missing here: {error.message}")
+            hint = f"{self._peer} keeps the files that are missing here; see there: haop status"
+            if self._chosen.ends_outage or not self._is_planned:
+                self._operator.warn(f"the last files of {self._peer} may be missing here: {error.message}", hint)
+                return
+            if not has_yielded:
+                without_files = f"go on without the last files: {ACCEPT_LOSS}"
+                hint = Hint(f"{error.hint or 'repeat the command'}; or {without_files}", includes=[error.hint])
+            raise HaopError(error.message, hint=hint) from error
 
     def _catch_up(self) -> bool:
         """Returns whether the source has a primary."""
@@ -107,7 +110,8 @@ class HandOver:
                 return True
             if self._is_planned:
                 message = f"{self._peer} has stopped, but its last commits may not have arrived"
-                raise HaopError(message, hint=self._ways_out)
+                hint = f"take the writes back on {self._peer}: haop promote; or go on here: {ACCEPT_LOSS}"
+                raise HaopError(message, hint=hint)
         return False
 
     def _has_last_record(self, ended: Mapping[str, Any], *, wait: bool) -> bool:

@@ -18,6 +18,7 @@ from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)
 _OF_NODES = ("postgres.", "compose")
+_OF_DURABILITY = ("cluster", "backup")
 
 
 def take(cluster: Cluster, progress: Progress) -> Cluster:
@@ -81,18 +82,29 @@ def _problem(cluster: Cluster, *edits: Edit) -> str | None:
 
 
 def _apply_what_starts(cluster: Cluster, changes: Pending, parts: Sequence[str], progress: Progress) -> Cluster:
-    """Only a start shows that a library, huge pages or a mounted folder are missing."""
-    wanted = _with(cluster, changes, parts)
-    try:
-        return _apply(wanted, progress, restart=wanted.settings() != cluster.settings())
-    except HaopError as error:
-        if not parts:
-            raise
-        dropped = [part for part in parts if part.startswith(_OF_NODES)] or parts
-        _warn(dropped, error.message)
-    rest = _with(cluster, changes, [part for part in parts if part not in dropped])
-    undo = Edit(CONFIG, partial(configuration.merged, wanted.project.config, theirs=rest.project.config))
-    return _apply(rest.edited(undo), progress, restart=True)
+    """Only a start shows that a library, huge pages, a mounted folder or an image are missing."""
+    failed = list[str]()  # texts of haop.toml, which may have reached the folder
+    while True:
+        wanted = _with(cluster, changes, parts)
+        text = wanted.project.config
+        undo = [Edit(CONFIG, partial(configuration.merged, each, theirs=text)) for each in failed]
+        restart = bool(failed) or wanted.settings() != cluster.settings()
+        try:
+            return _apply(wanted.edited(*undo), progress, restart=restart)
+        except HaopError as error:
+            if not parts:
+                raise
+            dropped = _suspects(parts)
+            _warn(dropped, error.message)
+        failed.append(text)
+        parts = [part for part in parts if part not in dropped]
+
+
+def _suspects(parts: Sequence[str]) -> Sequence[str]:
+    """The tables that decide the durability are the last ones."""
+    of_nodes = [part for part in parts if part.startswith(_OF_NODES)]
+    of_services = [part for part in parts if not part.startswith(_OF_DURABILITY)]
+    return of_nodes or of_services or parts
 
 
 def _apply(cluster: Cluster, progress: Progress, *, restart: bool) -> Cluster:

@@ -42,13 +42,14 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> Promoted:
         HaopError: a step failed; its hint leads on.
     """
     project, stops_source = cluster.project, chosen.way in {Way.PLANNED, Way.FENCING}
-    is_source = relation.stage_of(project.records) is Stage.SOURCE
-    if project.spec.follows or (is_source and _was_follower(project)):
+    stage = relation.stage_of(project.records)
+    if project.spec.follows or (stage is Stage.SOURCE and _was_follower(project)):
         cluster = last_changes.take(cluster, progress)
     if chosen.way is Way.ALONE and cluster.project is not project:  # that took a while
         require_still_silent(cluster)
     with (
-        running_promotion.announced(project.records) if project.spec.follows else nullcontext(),
+        # One that is resumed has not asked the other machine, which may have taken the writes back.
+        running_promotion.announced(project.records) if stage is Stage.FOLLOWER else nullcontext(),
         _Outage(cluster, chosen, progress).ended_on_error() if stops_source else nullcontext(),
     ):
         return _run(cluster, chosen, progress, project.whole.spec)
@@ -68,7 +69,7 @@ class _Outage(outage.Outage):
         return f"{self._chosen.peer} has stopped" if answer.get("has_yielded") else None
 
     def start(self) -> None:
-        chosen = self._chosen if self._follows() else replace(self._chosen, way=Way.RESUME)
+        chosen = replace(self._chosen, way=self._chosen.way if self._follows() else Way.RESUME, ends_outage=True)
         cluster = Cluster.of(load(self.project.root))  # the first attempt may have applied other passwords
         if failure := _run(cluster, chosen, self._operator, self.project.whole.spec).failure:
             raise failure
@@ -163,7 +164,7 @@ def _was_follower(project: Project) -> bool:
 
 def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operator) -> Cluster:
     project = cluster.project
-    if chosen.way in {Way.PLANNED, Way.FENCING}:
+    if is_hand_over := chosen.way in {Way.PLANNED, Way.FENCING}:
         is_lossless = HandOver(cluster, chosen, progress).run(serving.prepare)
         _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=is_lossless)
     elif chosen.way is Way.ALONE:
@@ -180,6 +181,8 @@ def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operato
         since = f", and has the commits up to {findings.moment(at)}" if (at := chosen.last_commit) else ""
         why = relation.PROMOTED_ALONE + since
         losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
+    if not is_hand_over:
+        serving.renew_service(cluster)
     return cluster
 
 

@@ -47,6 +47,7 @@ class Plan:
     last_commit: float | None = None  # here, if the source is silent; one that answers may still send later ones
     starts_application: bool = False
     next_term: int = 0  # in which it starts
+    ends_outage: bool = False  # an attempt has failed after the source's stop, so only missing commits hold this one up
 
     @property
     def stops_application(self) -> bool:
@@ -158,8 +159,15 @@ def require_still_silent(cluster: Cluster) -> None:
     Raises:
         Refused: it answers.
     """
-    if not (present := plan(cluster, accept_loss=True)).needs_word:
-        raise Refused(f"{present.peer} answers again; nothing was promoted", hint="for a new plan: haop promote")
+    own = relation.read(cluster.project.records)
+    assert own
+    request = {"ask": "check", "must_follow": False} if own.stage is Stage.FOLLOWER else {"ask": "concede", "term": 0}
+    try:
+        with suppress(Refused):  # that is an answer, too
+            ask(cluster.project, request, CHECK_SECONDS)
+    except ConnectionFailed:
+        return
+    raise Refused(f"{own.peer} answers again; nothing was promoted", hint="for a new plan: haop promote")
 
 
 def ask(project: Project, request: Mapping[str, Any], seconds: float) -> Any:

@@ -39,8 +39,17 @@ class Serving:
         with tolerated("after an interruption, the application needs --start-application", OSError):
             starting.consent(self._project).write(consent if chosen.starts_application else None)
 
+    def renew_service(self, cluster: Cluster) -> None:
+        """On a former source the adopted service may be older than the Compose files, and lack a network or a name.
+
+        Only until this cluster is the source: then its nodes may stop with that container.
+        """
+        with tolerated("the adopted service may not fit the Compose files", HaopError, OSError):
+            service.start(cluster, self._operator, renews=True)
+
     def prepare(self, cluster: Cluster) -> None:
         """While the source still serves: do whatever need not wait for its stop."""
+        self.renew_service(cluster)
         if self._application and self._chosen.starts_application:
             try:
                 self._application.create(self._operator)
@@ -51,8 +60,7 @@ class Serving:
                     )
                     hint = Hint(ways_out, includes=[error.hint])
                     raise HaopError(f"the application cannot start here: {error.message}", hint=hint) from error
-        with tolerated("the clients' routes will start later"):
-            service.start(cluster, self._operator)
+        with tolerated("the pooler will start later"):
             _start_poolers(Cluster.of(cluster.project.whole), self._operator)
 
     def serve(self, cluster: Cluster) -> bool:

@@ -145,6 +145,16 @@ def test_yes_alone_copies_the_last_files_and_prints_the_command(pair):
     assert (running(source), policy(source), (source.folder / "uploads/new").exists()) == (set(), "no", True)
 
 
+def test_running_adopted_service_gets_a_name_that_was_added_on_the_source(pair):
+    source, follower = by_role(pair)
+    follower.run("docker", "compose", "up", "--detach", "db")  # as on a former source
+    file = source.folder / "compose.yaml"
+    text = file.read_text().replace("  db:\n", "  db:\n    networks: {default: {aliases: [database]}}\n", 1)
+    file.write_text(text.replace("@db/", "@database/"))
+    follower.haop(*START)
+    assert (running(follower), web(follower)["RestartCount"]) == (SERVICES, 0)
+
+
 def test_retired_password_in_the_files_is_named_and_not_set_again(pair):
     source, follower = by_role(pair)
     source.haop("psql", "-c", "ALTER ROLE app PASSWORD 'present'")

@@ -1,0 +1,81 @@
+"""What must not hold a promotion up: a failed copy once the source has stopped, or a change that does not work here."""
+
+from unittest.mock import MagicMock, Mock
+
+import pytest
+
+from haop.errors import ConnectionFailed, HaopError, Refused
+from haop.follow import configuration, hand_over, last_changes, promotion, promotion_plan, running_promotion, stored
+from haop.follow.hand_over import HandOver
+from haop.follow.promotion_plan import Plan, Way
+from haop.project import CONFIG, ENV, config_file, load, relation, toml_text
+from haop.project.relation import Relation, Stage
+from haop.system.progress import NO_PROGRESS
+from tests import support
+
+pytestmark = pytest.mark.quick
+
+
+@pytest.fixture
+def cluster(folder):
+    made = support.make_project(folder / "shop")
+    relation.write(made.project.records, Relation(stage=Stage.FOLLOWER, peer="first"))
+    return made
+
+
+def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database_down(cluster, monkeypatch):
+    def run(cluster, chosen, operator, _before):
+        assert HandOver(cluster, chosen, operator).run(Mock())
+        relation.write(cluster.project.records, Relation(stage=Stage.SOURCE, peer="first", term=1))
+        return Mock(failure=None)
+
+    full, operator = HaopError("not all files were copied"), MagicMock()
+    monkeypatch.setattr(hand_over.places, "copied", bool)
+    monkeypatch.setattr(hand_over.containers, "copy_now", Mock(side_effect=[None, full, full]))
+    monkeypatch.setattr(HandOver, "_catch_up", Mock())
+    monkeypatch.setattr(HandOver, "_stop_writes", Mock())
+    monkeypatch.setattr(promotion, "ask", lambda *_: {"has_yielded": True})
+    monkeypatch.setattr(promotion.outage, "causes", lambda _cluster: [])
+    monkeypatch.setattr(promotion, "_run", run)
+    with pytest.raises(HaopError, match="not all files") as raised:
+        promotion.run(cluster, Plan(Way.PLANNED, "first"), operator)
+    assert raised.value.__notes__ == ["the database runs again, on this machine"]
+    assert "the last files of first may be missing" in operator.warn.call_args.args[0]
+
+
+@pytest.mark.parametrize(("stage", "is_announced"), [(Stage.FOLLOWER, True), (Stage.PROMOTING, False)])
+def test_resumed_promotion_lets_the_link_wait_for_news(tmp_path, monkeypatch, stage, is_announced):
+    relation.write(tmp_path, Relation(stage=stage, peer="first"))
+    monkeypatch.setattr(last_changes, "take", lambda cluster, _progress: cluster)
+    monkeypatch.setattr(promotion, "_run", lambda *_: running_promotion.exists(tmp_path))
+    chosen = Plan(Way.RESUME if stage.claims_writes else Way.ALONE, "first")
+    assert promotion.run(Mock(project=Mock(records=tmp_path)), chosen, Mock()) is is_announced
+
+
+def test_silence_is_confirmed_by_one_request(cluster, monkeypatch):
+    monkeypatch.setattr(promotion_plan, "ask", Mock(side_effect=[ConnectionFailed("no route"), {}]))
+    promotion_plan.require_still_silent(cluster)
+    with pytest.raises(Refused, match="first answers again"):
+        promotion_plan.require_still_silent(cluster)
+
+
+@pytest.mark.parametrize("has_setting", [False, True])
+def test_service_that_cannot_be_created_costs_neither_promotion_nor_durability(cluster, monkeypatch, has_setting):
+    def apply(wanted, _progress, *, restart):
+        config_file.save_edits(wanted.project)
+        if wanted.project.spec.endpoint:
+            raise HaopError("no image")
+        return wanted
+
+    project = cluster.project
+    text = toml_text.with_key(project.config, "cluster", "durability", "sync")
+    text = toml_text.with_key(text, "endpoint", "port", 6400)
+    if has_setting:
+        text = toml_text.with_key(text, "postgres.parameters", "work_mem", "9MB")
+    stored.write(project.records, relation.BASE, {CONFIG: project.config, ENV: project.text(ENV)})
+    stored.write(project.records, relation.THEIRS, {CONFIG: text, ENV: project.text(ENV)})
+    monkeypatch.setattr(last_changes, "_apply", apply)
+    changes = configuration.pending(project)
+    result = last_changes._apply_what_starts(cluster, changes, changes.parts, NO_PROGRESS)
+    for each in (result.project, load(project.root)):
+        assert (each.whole.spec.durability, each.whole.spec.endpoint) == ("sync", None)
