@@ -62,7 +62,7 @@ RUNTIME_KEYS = {
     "compose": {
         "backup": BACKUP,
         "offsite": OFFSITE,
-        "follow": {"port", "peer"},
+        "follow": {"exclude", "files", "port", "peer"},
         "compose": {
             "image",
             "memory",

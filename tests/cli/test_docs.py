@@ -57,7 +57,7 @@ _SHELLS = {"sh", "bash", "console"}
 VERBS = {
     "are", "as", "asks", "cannot", "chooses", "cluster", "creates", "decides", "did", "does", "from", "has", "keeps",
     "knows", "makes", "may", "needs", "never", "on", "overwrites", "runs", "sets", "supports", "that", "to", "uses",
-    "will", "works", "would", "writes",
+    "do", "starts", "stops", "will", "works", "would", "writes",
 }  # fmt: skip
 
 

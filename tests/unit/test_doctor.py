@@ -529,6 +529,8 @@ def test_every_finding_of_status_has_its_check() -> None:
         "adoption/findings.py",
         "adoption/unfinished.py",
         "operations/wishes.py",
+        "follow/application/coverage.py",
+        "follow/application/findings.py",
         "follow/findings.py",
         "follow/unfinished.py",
         "model/finding.py",

@@ -66,6 +66,8 @@ KEYS = [
     ("etcd.hosts", ["a"], NEITHER, HOSTS),
     ("etcd.port", 3379, NEITHER, HOSTS),
     ("etcd.version", "3.6.99", MOVE, HOSTS),
+    ("follow.exclude", ["cache"], NEITHER, COMPOSE),
+    ("follow.files", True, NEITHER, COMPOSE),
     ("follow.peer", "10.9.0.2:5440", NEITHER, COMPOSE),
     ("follow.port", 5441, NEITHER, COMPOSE),
     ("guard.enabled", True, ("copy",), LOCAL),
@@ -137,7 +139,7 @@ VARIABLES = [
     ("SECRET_KEY", "hush", NEITHER),
 ]
 ARRAYS = 'databases = [{name = "wiki", owner = "wiki", extensions = ["hstore"]}]\nroles = [{name = "reports"}]\n'
-FEW_SENDERS = {"postgres.parameters.max_wal_senders": 5, "follow.peer": None, "follow.port": None}
+FEW_SENDERS = {"postgres.parameters.max_wal_senders": 5} | {f"follow.{key}": None for key in ("exclude", "files", "peer", "port")}
 NEW_HOSTS = tuple(f"h{n}=ssh://h{n},10.0.1.{n}" for n in (1, 2, 3))
 
 
