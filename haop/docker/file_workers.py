@@ -33,6 +33,7 @@ class Worker:
     network: str
     read_only: Mapping[str, str] = field(default_factory=dict)  # folders, which must exist
     writable: Mapping[str, str] = field(default_factory=dict)  # folders and volumes; Docker creates missing ones
+    required: Sequence[str] = ()  # the writable folders that it must not create, also not at a restart
     environment: Mapping[str, str] = field(default_factory=dict)
     version: str = ""  # a worker that has one is restarted by Docker
 
@@ -40,10 +41,16 @@ class Worker:
 def create(containers: Containers, worker: Worker) -> None:
     """In place of any earlier one."""
     temporary.remove(containers.client, worker.name)
+    mounts, binds = _read_only(worker.read_only), []
+    for source, target in worker.writable.items():
+        if source in worker.required:
+            mounts.append(Mount(target, source, type="bind"))
+        else:
+            binds.append(f"{source}:{target}")
     host = {
         "network_mode": worker.network,
-        "mounts": _read_only(worker.read_only),
-        "binds": [f"{source}:{target}" for source, target in worker.writable.items()],
+        "mounts": mounts,
+        "binds": binds,
         "read_only": True,
         "cap_drop": ["ALL"],
         "cap_add": [*worker.capabilities],

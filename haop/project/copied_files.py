@@ -2,8 +2,9 @@
 
 import json
 import time
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
@@ -30,6 +31,8 @@ class CopiedFiles:
     since: float  # when the copy began in this term
     copied_at: float | None = None  # the follower has all that the source had then; None: no round was complete
     source_time: float = 0  # that moment by the source's clock
+    # The places of that round, each with the patterns that it left out.
+    hidden: Mapping[str, tuple[str, ...]] = field(default_factory=dict, hash=False)
     files: int = 0
     bytes: int = 0
     obstacle: Obstacle | None = None

@@ -45,7 +45,7 @@ class Folders:
         for each in (self.source, self.follower, self.store.folder):
             each.mkdir()
 
-    def copy(self, *, exclude=(), hidden=(), served_term=None, inherited=None):
+    def copy(self, *, exclude=(), hidden=(), inherited=None):
         theirs = _mounted(self.source, hidden)
         modules = {".": None, "./data/uploads": None}
         modules |= {each.name: Module(index=index, hidden=each.hidden) for index, each in enumerate(theirs)}
@@ -56,7 +56,8 @@ class Folders:
             user=2001,
             group=2002,
             places=_mounted(self.follower, exclude),
-            served_term=served_term,
+            served_term=inherited.term if inherited else None,
+            served_since=inherited.until if inherited else 0,
             lines_file=f"{self.follower}/compose.yaml",
             lines=OWN_LINES,
         )
@@ -69,6 +70,13 @@ class Folders:
         state = self.copy(**options)
         assert state.problem is None
         return state
+
+    def exchange_roles(self, **options):
+        """After a last round. Returns what the new source says of it."""
+        state = self.complete(**options)
+        time.sleep(0.02)  # the kernel's times of files are coarse
+        self.source, self.follower = self.follower, self.source
+        return Inherited(term=0, until=state.source_time, edited=state.edited, hidden=state.hidden)
 
     @contextmanager
     def daemon(self, places):
@@ -247,12 +255,13 @@ def test_what_only_the_returning_machine_had_is_kept(pair):
     old, new = pair.follower / "data/uploads", pair.source / "data/uploads"
     write(old, {"deleted": "shared", "changed": "shared"})
     write(pair.follower, {".env": "first"})
-    inherited = Inherited(term=0, until=time.time(), edited=("./.env",))
+    hidden = {each.name: each.hidden for each in _mounted(pair.source, ())}
+    inherited = Inherited(term=0, until=time.time(), edited=("./.env",), hidden=hidden)
     time.sleep(0.05)  # the kernel's times of files are coarse
     write(old, {"last upload": "only here", "index": "only here"})
     write(new, {"changed": "later", "index": "shared"}, age=60)
     write(pair.source, {".env": "second"}, age=-60)
-    state = pair.complete(served_term=0, inherited=inherited)
+    state = pair.complete(inherited=inherited)
     assert state.edited == ("./.env", "./data/uploads/last upload")
     assert contents(old) == {"changed": "later", "index": "shared", "last upload": "only here"}
     pair.store.expire(time.time() + 365 * DAY)
@@ -293,7 +302,8 @@ def test_a_file_without_room_does_not_keep_the_others_out(pair):
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_files_folders_and_links_replace_each_other(pair, seed):
+def test_files_folders_and_links_replace_each_other(pair, seed, monkeypatch):
+    monkeypatch.setattr("haop.follow.application.update._BATCH_FILES", 100 if seed % 2 else 3)
     choose, versions = random.Random(seed), set()
     write(pair.source, {"rest": ""})
     for step in range(6):
@@ -315,3 +325,123 @@ def test_files_folders_and_links_replace_each_other(pair, seed):
         assert contents(pair.follower) == contents(pair.source)
         versions |= contents(pair.source).items()
     assert versions == {*pair.kept(), *contents(pair.follower).items()}
+
+
+def before_fetch_of(monkeypatch, name, action):
+    fetch = rsync.Client.fetch
+
+    def delayed(client, paths, *rest):
+        if name in paths:
+            action()
+        fetch(client, paths, *rest)
+
+    monkeypatch.setattr(rsync.Client, "fetch", delayed)
+
+
+def test_edits_during_a_long_transfer_stay(pair, monkeypatch):
+    write(pair.source, {"early": "1", "late": "1", "gone": "1"}, age=DAY)
+    pair.complete()
+    write(pair.source, {"early": "2", "dump": "2" * 100, "late": "2" * 200}, age=60)
+    (pair.source / "gone").unlink()
+    edits = dict.fromkeys(("early", "gone", "late"), "mine")
+    monkeypatch.setattr("haop.follow.application.update._BATCH_BYTES", 50)
+    before_fetch_of(monkeypatch, "dump", lambda: write(pair.follower, edits))
+    pair.complete()
+    assert sorted(pair.complete().edited) == ["./early", "./gone", "./late"]
+    assert contents(pair.follower) == edits | {"dump": "2" * 100}
+
+
+def test_failed_rounds_do_not_keep_a_deleted_file_again(pair, monkeypatch):
+    write(pair.source, {"old": "1"})
+    pair.complete()
+    (pair.source / "old").rename(pair.source / "new")
+    with monkeypatch.context() as patch:
+        before_fetch_of(patch, "new", (pair.folder / "missing").read_text)
+        assert pair.copy().obstacle is Obstacle.OTHER
+    pair.complete()
+    assert pair.kept() == [("old", "1")]
+
+
+def test_a_folder_that_vanishes_during_a_round_is_no_failure(pair, monkeypatch):
+    write(pair.source, {"tmp/a/b/c": "1", "tmp/a/d": "1", "tmp/a/e.yml": "1", "upload": "1"})
+    before_fetch_of(monkeypatch, "upload", lambda: shutil.rmtree(pair.source / "tmp/a"))
+    pair.complete()
+    assert contents(pair.follower)["upload"] == "1"
+    assert pair.complete().edited == ()
+    assert contents(pair.follower) == {"upload": "1"}
+
+
+def test_an_upload_with_haops_lines_is_not_changed(pair):
+    write(pair.source, {"data/uploads/compose.yaml": "a: 1\n" + THEIR_LINES})
+    pair.complete()
+    assert contents(pair.follower) == contents(pair.source)
+
+
+def test_the_copy_grows_old_while_the_sources_compose_folder_is_gone(pair):
+    write(pair.source, {"a": "1", "data/uploads/b": "1"})
+    before = pair.complete()
+    pair.source.rename(pair.folder / "renamed")
+    state = pair.copy()
+    assert (state.obstacle, state.copied_at) == (Obstacle.OTHER, before.copied_at)
+    assert contents(pair.follower) == {"a": "1", "data/uploads/b": "1"}
+
+
+def test_the_followers_link_to_another_disk_is_no_old_copy(pair):
+    write(pair.source, {"media/a": "1"})
+    (pair.follower / "media").symlink_to("../disk")
+    os.utime(pair.follower / "media", (DAY, DAY), follow_symlinks=False)
+    assert pair.complete().edited == ("./media",)
+
+
+def test_a_folder_around_a_place_stays_if_the_source_has_a_link_there(pair):
+    write(pair.source, {"a": "1", "data/b": "1", "data/uploads/c": "1"})
+    pair.complete()
+    (pair.source / "data").rename(pair.folder / "disk")
+    (pair.source / "data").symlink_to("../disk")
+    assert pair.complete(hidden=["./data/uploads"]).edited == ()
+    assert contents(pair.follower / "data") == {"b": "1", "uploads/c": "1"}
+
+
+def test_a_folder_with_an_excluded_file_stays_if_the_source_has_a_file_there(pair):
+    write(pair.source, {"logs": "1"})
+    write(pair.follower, {"logs/a.log": "mine"})
+    assert pair.complete(exclude=["./logs/*.log"]).edited == ("./logs",)
+
+
+@pytest.mark.parametrize("excluded", ["./data/uploads", "./data/uploads/old"])
+def test_what_was_never_copied_stays_on_the_returning_machine(pair, excluded):
+    write(pair.source, {"data/uploads/old": "only here"})
+    history = pair.exchange_roles(exclude=[excluded])
+    write(pair.source, {"data/uploads/new": "1"})
+    assert pair.complete(inherited=history).edited == ("./data/uploads/old",)
+
+
+def test_a_folder_that_was_moved_in_after_the_last_round_stays(pair):
+    write(pair.source, {"data/uploads/a": "1", "data/uploads/deleted/a": "1"})
+    write(pair.folder, {"album/2020/photo": "only here"})
+    history = pair.exchange_roles()
+    (pair.folder / "album").rename(pair.follower / "data/uploads/album")
+    shutil.rmtree(pair.source / "data/uploads/deleted")
+    assert pair.complete(inherited=history).edited == ("./data/uploads/album/2020/photo",)
+
+
+def test_the_last_upload_gives_way_when_the_new_source_uses_its_name(pair):
+    write(pair.source, {"data/uploads/41": "shared"})
+    history = pair.exchange_roles()
+    write(pair.follower, {"data/uploads/42": "of a lost commit"})
+    pair.complete(inherited=history)
+    assert pair.complete(inherited=history).edited == ("./data/uploads/42",)
+    write(pair.source, {"data/uploads/42": "new"})
+    assert pair.complete(inherited=history).edited == ()
+    assert contents(pair.follower) == contents(pair.source)
+    assert pair.kept("set-aside") == [("data/uploads/42", "of a lost commit")]
+
+
+def test_a_new_relation_may_have_the_term_of_an_earlier_one(pair):
+    write(pair.source, {"data/uploads/index": "1"})
+    pair.complete(inherited=pair.exchange_roles())
+    pair.source, pair.follower = pair.follower, pair.source
+    write(pair.source, {"data/uploads/index": "22"})
+    history = pair.exchange_roles()
+    write(pair.source, {"data/uploads/index": "333"})
+    assert pair.complete(inherited=history).edited == ()

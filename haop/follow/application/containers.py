@@ -4,6 +4,7 @@ import fcntl
 import hashlib
 import json
 import secrets
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
@@ -35,6 +36,7 @@ _STALLED_SECONDS = 180.0
 @dataclass(frozen=True, slots=True)
 class _Served:
     term: int  # the last one in which this machine was the source
+    since: float = 0
 
 
 def task_of(project: Project) -> Task | None:
@@ -54,6 +56,7 @@ def task_of(project: Project) -> Task | None:
         group=chosen.group,
         places=mounts.of(project, chosen),
         served_term=served.term if served else None,
+        served_since=served.since if served else 0,
         lines_file=lines.file if lines else "",
         lines=lines.text if lines else "",
     )
@@ -62,8 +65,10 @@ def task_of(project: Project) -> Task | None:
 def note_role(project: Project) -> None:
     """Remember that the application may change the files here: after a hand-over these are no edits of the user."""
     own = relation.read(project.records)
-    if own and own.stage.claims_writes and _served(project).read() != _Served(own.term):
-        _served(project).write(_Served(own.term))
+    if own and own.stage.claims_writes:
+        served = _served(project).read()
+        if not served or served.term != own.term:
+            _served(project).write(_Served(own.term, time.time()))
 
 
 def reconcile(cluster: Cluster) -> None:
@@ -140,13 +145,15 @@ def _start(project: Project, docker: Containers, task: Task, version: str) -> No
             file_workers.ensure_volume(docker, place.location, place.labels)
     labels = {_PROJECT: docker.project, "com.docker.compose.volume": _VOLUME, IDENTITY: docker.identity or ""}
     file_workers.ensure_volume(docker, store, labels)
+    link = str(project.records / relation.FOLDER)
     worker = file_workers.Worker(
         name=copied_files.container_name(project.spec.name),
         image=image()["image"],
         argv=("python3", "-PBu", "-m", "haop.follow.application.receiver"),
         capabilities=_CAPABILITIES,
         network="bridge",
-        writable={**mounted, store: STORE, str(project.records / relation.FOLDER): f"{RECORDS}/{relation.FOLDER}"},
+        writable={**mounted, store: STORE, link: f"{RECORDS}/{relation.FOLDER}"},
+        required=(chosen.folder, link),  # after a rename or a loss, the copy would go on in a new folder of root's
         environment={"PYTHONPATH": f"{STORE}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **time_scale()},
         version=version,
     )

@@ -2,14 +2,16 @@
 
 import os
 import stat
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Container, Iterator
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from haop.follow.application import compose_files, rsync
 from haop.follow.application.local_files import LocalFiles
 from haop.follow.application.rsync import Entry
 from haop.follow.application.store import Manifest
+
+_LEFT_OVER = "left over: "  # before the version of a file that the application wrote here, and the source never had
 
 
 class Fate(Enum):
@@ -28,11 +30,17 @@ class History:
     # The application has written here. Its files must fit the database, which is the other machine's.
     source_wins: bool = False
 
+    def was_shared(self, path: str, local: LocalFiles, deleted: Container[str]) -> bool:
+        """A folder that is moved into the place gets a new time, but its files do not."""
+        found = (local.status(each) for each in (path, *folders_of(path)) if each == path or each in deleted)
+        return path not in self.differing and all(each and each.st_ctime < self.shared_until for each in found)
+
 
 @dataclass(frozen=True, slots=True)
 class Change:
     entry: Entry
     fate: Fate
+    present_version: str | None
     present_size: int = 0
 
 
@@ -71,39 +79,59 @@ def find(
 
     client.compare(local.folder, read)
     first = None if manifest.is_complete else history
-    changes = [change for entry in entries if (change := _change(entry, local, manifest, first))]
+    deleted = {entry.path for entry in entries if entry.is_deleted}
+    changes = [change for entry in entries if (change := _change(entry, local, manifest, first, deleted))]
+    if first and first.source_wins:
+        for change in changes:
+            if change.fate is Fate.STAYS:
+                manifest.put(change.entry.path, f"{_LEFT_OVER}{change.present_version}")
     if not found.files and any(each.fate is not Fate.DROPPED for each in changes):
         return Differences(is_emptied=True)
     _sort(_without_equal(changes, client, local), found)
+    # The advice for an edit is to delete it, and such a folder may have the database in it.
+    found.edited = [path for path in found.edited if not local.surrounds_skipped(path)]
     return found
 
 
-def _change(entry: Entry, local: LocalFiles, manifest: Manifest, first: History | None) -> Change | None:
+def _change(
+    entry: Entry, local: LocalFiles, manifest: Manifest, first: History | None, deleted: Container[str]
+) -> Change | None:
     present = local.status(entry.path)
     if entry.is_deleted and (not present or entry.path == local.lines_file):
         return None
+    version = local.version(entry.path)
+    dropped = Change(entry, Fate.DROPPED, version)
     if not present or entry.has_same_content:
-        return Change(entry, Fate.DROPPED)
-    is_known = manifest.version(entry.path) == local.version(entry.path)
-    if first and present.st_ctime < first.shared_until and entry.path not in first.differing:
-        is_known = True
+        return dropped
+    if entry.is_blocked:
+        return replace(dropped, fate=Fate.STAYS)
+    recorded = manifest.version(entry.path)
+    is_known = recorded == version or (first and first.was_shared(entry.path, local, deleted))
     if not (stat.S_ISREG(present.st_mode) or stat.S_ISLNK(present.st_mode)):
-        return Change(entry, Fate.DROPPED) if is_known or not entry.is_deleted else None
+        return dropped if is_known or not entry.is_deleted else None
     if compose_files.only_lines(local.text(entry.path) or b""):
-        return None if entry.is_deleted else Change(entry, Fate.DROPPED)
-    return Change(entry, Fate.KEPT if is_known else _fate_of_unknown(entry, present, first), present.st_size)
+        return None if entry.is_deleted else dropped
+    if is_known:
+        fate = Fate.KEPT
+    elif recorded == f"{_LEFT_OVER}{version}" and not entry.is_deleted:  # the database may reuse a lost upload's number
+        fate = Fate.SET_ASIDE
+    else:
+        fate = _fate_of_unknown(entry, present, first)
+    return Change(entry, fate, version, present.st_size)
 
 
 def _fate_of_unknown(entry: Entry, present: os.stat_result, first: History | None) -> Fate:
     if not first or entry.is_deleted:
         return Fate.STAYS
-    is_edited = entry.path in first.differing or rsync.modified(present) >= entry.modified
+    # A link in place of a folder leads to another disk, and is no older copy of that folder.
+    is_edited = entry.is_folder or entry.path in first.differing or rsync.modified(present) >= entry.modified
     return Fate.STAYS if is_edited and not first.source_wins else Fate.SET_ASIDE
 
 
 def _without_equal(changes: list[Change], client: rsync.Client, local: LocalFiles) -> list[Change]:
     """A checkout or a deployment on both machines gives a file another time, and is no edit."""
     unknown = [each for each in changes if each.fate in {Fate.STAYS, Fate.SET_ASIDE} and not each.entry.is_deleted]
+    unknown = [each for each in unknown if not each.entry.is_blocked]
     of_same_size = [each.entry.path for each in unknown if each.entry.size == each.present_size]
     equal = client.with_same_content(of_same_size, local.folder)
     with_lines = [each.entry.path for each in unknown if local.may_have_lines(each.entry.path, each.entry.size)]
@@ -111,7 +139,7 @@ def _without_equal(changes: list[Change], client: rsync.Client, local: LocalFile
         for path, file in staged.items():
             if compose_files.version(file.read_bytes()) == local.version(path):
                 equal.add(path)
-    return [Change(each.entry, Fate.DROPPED) if each.entry.path in equal else each for each in changes]
+    return [replace(each, fate=Fate.DROPPED) if each.entry.path in equal else each for each in changes]
 
 
 def _sort(changes: list[Change], found: Differences) -> None:

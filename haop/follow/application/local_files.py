@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.errors import HaopError
 from haop.follow.application import compose_files, rsync
+from haop.follow.application.places import COMPOSE_FOLDER
 from haop.follow.application.protocol import Mounted
 
 
@@ -14,7 +15,6 @@ class LocalFiles:
     def __init__(self, place: Mounted, lines_file: str) -> None:
         self.folder = Path(place.path)
         self._place = place
-        self._is_volume = not place.location.startswith("/")
         self.lines_file = lines_file.removeprefix(f"{place.location}/")  # absolute if it is in another place
 
     def create(self) -> None:
@@ -28,6 +28,10 @@ class LocalFiles:
         if is_skipped or {"", ".", ".."} & set(path.split("/")):
             raise HaopError(f"the source has offered a path outside it: {path}")
 
+    def surrounds_skipped(self, path: str) -> bool:
+        """Whether this folder has the database or another place in it."""
+        return any(each.startswith(f"{path}/") and self.status(each) for each in self._place.skipped)
+
     def status(self, path: str) -> os.stat_result | None:
         """None if it is missing, or behind a link."""
         with suppress(OSError):
@@ -37,9 +41,9 @@ class LocalFiles:
         return None
 
     def may_have_lines(self, path: str, size: int) -> bool:
-        if self._is_volume or size > compose_files.LARGEST_BYTES:
-            return False
-        return path.endswith(compose_files.SUFFIXES) or path == self.lines_file
+        """Another place may have a Compose file as an upload, which must stay as it is."""
+        is_compose_file = self._place.name == COMPOSE_FOLDER and path.endswith(compose_files.SUFFIXES)
+        return (is_compose_file or path == self.lines_file) and size <= compose_files.LARGEST_BYTES
 
     def text(self, path: str) -> bytes | None:
         """That of a file which may have haop's lines."""

@@ -31,6 +31,7 @@ class Inherited:
     term: int
     until: float  # by the other machine's clock
     edited: tuple[str, ...]  # of these it had its own version
+    hidden: Mapping[str, tuple[str, ...]]  # as in `CopiedFiles`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +73,7 @@ class Task:
     group: int
     places: tuple[Mounted, ...]
     served_term: int | None  # the last one in which this machine was the source
+    served_since: float  # it tells that term from one of an earlier relation
     lines_file: str  # the path on this machine
     lines: str
 

@@ -65,7 +65,7 @@ class Receiver:
         with tolerated("kept files were not removed", OSError):
             self._store.expire(begun)
         result: dict[str, Any] = {"obstacle": None, "problem": None, "copied_at": begun, "source_time": served.at}
-        found = {}
+        found, hidden = {}, {}
         for place in self._task.places:
             update = Update(self._task, place, self._store, self._note)
             try:
@@ -75,6 +75,10 @@ class Receiver:
                 result = {"obstacle": obstacle, "problem": _printable(f"{place.name}: {error}")}
             if update.found:
                 found[place.name] = update.found
+            if update.hidden:
+                hidden[place.name] = update.hidden
+        if not result["obstacle"]:
+            result["hidden"] = hidden
         if len(found) == len(self._task.places):  # else what the last round has found still holds
             edited = [f"{name}/{path}" for name, each in found.items() for path in each.edited]
             edited += [f"{name}/{path}" for name, each in found.items() for path in each.added]

@@ -23,6 +23,8 @@ _ATTRIBUTES = (
 _LISTING = ("--dry-run", "-ii", "--out-format=|%i|%l|%M|%n|")
 _ESCAPE = re.compile(rb"\\#([0-7]{3})")
 _PROGRESS = re.compile(r"([\d,]+) +\d+%")
+_IN_THE_WAY = re.compile(r"could not make way for new [a-z ]+: (.+)")
+_BLOCKED = "!!"  # in place of a change, which rsync does not list then
 _NO_MODULE, _SOME_FAILED, _SOME_VANISHED = 5, 23, 24  # its exit codes
 _STAGED = "staged"
 FOLDER = "folder"  # the version of each folder
@@ -39,6 +41,11 @@ class Entry(NamedTuple):
     @property
     def is_deleted(self) -> bool:
         return self.change[0] == "*"
+
+    @property
+    def is_blocked(self) -> bool:
+        """The source has a file or a link, and the follower a folder with something that the copy leaves out."""
+        return self.change == _BLOCKED
 
     @property
     def is_folder(self) -> bool:
@@ -118,12 +125,19 @@ class Client:
         self._run(("--dirs", "--exclude=*"), folder, lambda _line: None)
 
     def _list(self, options: Sequence[str], folder: Path, note: Callable[[Entry], None]) -> None:
+        blocked = []
+
         def read(line: str) -> None:
             if line[0] == "|":
                 change, size, at, name = line[1:-1].split("|", 3)
                 note(Entry(_unescaped(name).rstrip("/"), change, int(size), at))
+            elif found := _IN_THE_WAY.match(line):
+                blocked.append(found[1])
+                note(Entry(_unescaped(found[1]), _BLOCKED, 0, ""))
 
         self._run((*_LISTING, *options), folder, read)
+        if blocked:  # any other failure has words of its own
+            self.failures = [each for each in self.failures if not each.startswith("rsync error: some files")]
 
     def _run(self, options: Sequence[str], folder: Path, read: Callable[[str], None]) -> None:
         errors: list[str] = []

@@ -75,10 +75,10 @@ class Store:
         self.folder = folder
 
     @contextmanager
-    def manifest(self, location: str, served_term: int | None) -> Iterator[Manifest]:
+    def manifest(self, location: str, served_since: float) -> Iterator[Manifest]:
         """It begins anew after each time as the source, in which the application has changed the files."""
         name = hashlib.sha256(os.fsencode(location)).hexdigest()[:16]
-        path = self.folder / f"{name}-{served_term}.sqlite"
+        path = self.folder / f"{name}-{served_since:f}.sqlite"
         for earlier in set(self.folder.glob(f"{name}-*.sqlite")) - {path}:
             earlier.unlink()
         try:

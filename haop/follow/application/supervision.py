@@ -103,7 +103,7 @@ def _start_daemon(cluster: Cluster) -> Served:
     modules |= {place.name: Module(index=index, hidden=place.hidden) for index, place in enumerate(mounted)}
     inherited = None
     if state := copied_files.read(project.records):
-        inherited = Inherited(term=state.term, until=state.source_time, edited=state.edited)
+        inherited = Inherited(term=state.term, until=state.source_time, edited=state.edited, hidden=state.hidden)
     return Served(at=time.time(), user=chosen.user, group=chosen.group, modules=modules, inherited=inherited)
 
 

@@ -3,7 +3,7 @@
 import os
 import shutil
 import stat
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +17,9 @@ from haop.follow.application.protocol import PARTIAL, Mounted, Served, Task
 from haop.follow.application.store import ARRIVING, KEPT, SET_ASIDE, Manifest, Store
 from haop.model.text import size
 
+# An edit is noticed between batches, so each should take only seconds.
+_BATCH_BYTES, _BATCH_FILES = 2**26, 5000
+
 
 class Update:
     """`found` has the differences afterwards, also if not all were removed. `note` gets the progress."""
@@ -25,12 +28,18 @@ class Update:
         self._task, self._place, self._store, self._note = task, place, store, note
         self._local = LocalFiles(place, task.lines_file)
         self._partial = self._local.folder / PARTIAL
+        self._targets = {
+            Fate.KEPT: store.new_folder(KEPT, place.location),
+            Fate.SET_ASIDE: store.new_folder(SET_ASIDE, place.location),
+        }
+        self._fetched_bytes = self._wanted_bytes = 0
         self.found: Differences | None = None
+        self.hidden: tuple[str, ...] = ()  # by either machine; empty if the source leaves out the whole place
 
     def recover(self) -> None:
         """After a kill or a power cut, and before the operator can edit a file that has arrived."""
         self._local.create()
-        with self._store.manifest(self._place.location, self._task.served_term) as manifest:
+        with self._store.manifest(self._place.location, self._task.served_since) as manifest:
             self._finish(manifest)
 
     def run(self, daemon: str, served: Served) -> None:
@@ -41,13 +50,16 @@ class Update:
         if not (module := served.modules[name]):
             self.found = Differences()
             return
-        options = [f"--exclude=/{each}" for each in dict.fromkeys((*self._place.hidden, *module.hidden))]
+        self.hidden = tuple(dict.fromkeys((*self._place.hidden, *module.hidden)))
+        options = [f"--exclude=/{each}" for each in self.hidden]
         if self._place.maps_operator:
             options += [f"--usermap={served.user}:{self._task.user}", f"--groupmap={served.group}:{self._task.group}"]
         client = rsync.Client(f"{daemon}/{module.index}", options, self._store.folder)
         self.recover()
-        with self._store.manifest(self._place.location, self._task.served_term) as manifest:
+        with self._store.manifest(self._place.location, self._task.served_since) as manifest:
             self.found = differences.find(client, self._local, manifest, self._history(served), self._note_files)
+            if self.found.is_emptied and name == COMPOSE_FOLDER:  # the application may run on, in a renamed folder
+                raise HaopError("it is empty or gone on the source; after a rename, run haop up there")
             # The operator must stay able to enter the folder that has haop's.
             if self.found.has_other_attributes and name != COMPOSE_FOLDER:
                 client.fetch_attributes(self._local.folder)
@@ -67,18 +79,22 @@ class Update:
         if not inherited or inherited.term != self._task.served_term:
             return history
         differing = frozenset(excluded_in(self._place.name, inherited.edited))
+        hidden = inherited.hidden.get(self._place.name)
+        if not hidden or not set(hidden) <= set(self.hidden):  # the other machine never got some of these files
+            return replace(history, differing=differing)
         return replace(history, shared_until=inherited.until, differing=differing)
 
     def _apply(self, wanted: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
         budget = room.Budget(self._local.folder, self._store.folder)
         changes = _affordable(wanted, budget, manifest)
-        with client.staged([each.entry.path for each in changes if self._is_merged(each)]) as staged:
+        merged = [each.entry.path for each in changes if self._is_merged(each)]
+        with client.staged(merged) as staged:
             current = {path for path, file in staged.items() if not self._merge(path, file)}
             for path in current:
                 manifest.put(path, self._local.version(path))
-            if changes := [each for each in changes if each.entry.path not in current]:
-                self._keep(changes, manifest)
-                self._replace(changes, staged, client, manifest)
+            vanished = set(merged) - staged.keys()
+            done = current | vanished
+            self._replace([each for each in changes if each.entry.path not in done], client, manifest)
         manifest.commit()
         budget.require_all()
 
@@ -96,46 +112,52 @@ class Update:
         present = self._local.status(path)
         return not (present and text == own and _rights(present) == _rights(wanted))
 
-    def _keep(self, changes: Sequence[Change], manifest: Manifest) -> None:
-        for fate, kind in ((Fate.KEPT, KEPT), (Fate.SET_ASIDE, SET_ASIDE)):
-            paths = [each.entry.path for each in changes if each.fate is fate]
-            target = self._store.new_folder(kind, self._place.location)
-            rsync.copy(paths, self._local.folder, target, self._store.folder, self._note_kept)
-        replaced = (each for each in changes if each.fate is Fate.KEPT and not each.entry.is_deleted)
-        manifest.count_versions((each.entry.path, each.present_size) for each in replaced)
-
-    def _note_kept(self, done: int) -> None:
-        self._note(f"{self._place.name}: kept {size(done)} of earlier versions")
-
-    def _replace(
-        self, changes: Sequence[Change], staged: Mapping[str, Path], client: rsync.Client, manifest: Manifest
-    ) -> None:
+    def _replace(self, changes: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
         """Deletions come last: if the source is lost meanwhile, a file that it has moved is still here."""
         arriving = {each.entry.path: each for each in changes if not each.entry.is_deleted}
-        deleted = {each.entry.path for each in changes if each.entry.is_deleted} - arriving.keys()
+        deleted = [each for each in changes if each.entry.path not in arriving]
         files = {path for path, change in arriving.items() if not change.entry.is_folder}
-        in_the_way = {path for path in deleted if not files.isdisjoint(folders_of(path))}
-        total = size(sum(arriving[path].entry.size for path in files))
+        in_the_way = [each for each in deleted if not files.isdisjoint(folders_of(each.entry.path))]
+        self._wanted_bytes = sum(arriving[path].entry.size for path in files)
+        self._delete(in_the_way, manifest)
+        for batch in _batches(arriving.values()):
+            self._fetch(batch, client, manifest)
+            self._fetched_bytes += sum(each.entry.size for each in batch if not each.entry.is_folder)
+        self._delete(deleted, manifest)
 
-        def note(done: int) -> None:
-            room.require(self._local.folder)
-            self._note(f"{self._place.name}: {size(done)} of {total}")
-
-        for path in arriving:
-            manifest.put(path, ARRIVING)
+    def _fetch(self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
+        unedited = [each for each in batch if self._local.version(each.entry.path) in {each.present_version, None}]
+        self._keep(unedited)
+        manifest.count_versions((each.entry.path, each.present_size) for each in unedited if each.fate is Fate.KEPT)
+        for each in unedited:
+            manifest.put(each.entry.path, ARRIVING)
         manifest.commit()
+        plain = sorted(each.entry.path for each in unedited if not self._is_merged(each))
+        merged = [each.entry.path for each in unedited if self._is_merged(each)]
         try:
             self._partial.mkdir(mode=0o700)
-            self._delete(in_the_way, manifest)
-            plain = sorted(path for path, change in arriving.items() if not self._is_merged(change))
-            client.fetch(plain, self._local.folder, self._partial, note)
-            client.unstage([path for path in staged if path in arriving], self._local.folder, self._partial)
-            self._delete(deleted - in_the_way, manifest)
+            client.fetch(plain, self._local.folder, self._partial, self._note_fetched)
+            client.unstage(merged, self._local.folder, self._partial)
         finally:
             self._finish(manifest)
 
-    def _delete(self, paths: Iterable[str], manifest: Manifest) -> None:
-        for path in sorted(paths, reverse=True):
+    def _note_fetched(self, done: int) -> None:
+        room.require(self._local.folder)
+        self._note(f"{self._place.name}: {size(self._fetched_bytes + done)} of {size(self._wanted_bytes)}")
+
+    def _keep(self, changes: Sequence[Change]) -> None:
+        for fate, target in self._targets.items():
+            paths = [each.entry.path for each in changes if each.fate is fate and self._local.status(each.entry.path)]
+            rsync.copy(paths, self._local.folder, target, self._store.folder, self._note_kept)
+
+    def _note_kept(self, done: int) -> None:
+        room.require(self._store.folder)
+        self._note(f"{self._place.name}: kept {size(done)} of earlier versions")
+
+    def _delete(self, changes: Iterable[Change], manifest: Manifest) -> None:
+        unedited = [each for each in changes if self._local.version(each.entry.path) == each.present_version]
+        self._keep(unedited)
+        for path in sorted((each.entry.path for each in unedited), reverse=True):
             present = self._local.status(path)
             if present and stat.S_ISDIR(present.st_mode):
                 with suppress(OSError):  # it has files that are excluded, or new
@@ -163,10 +185,28 @@ def _affordable(changes: Iterable[Change], budget: room.Budget, manifest: Manife
             fate = Fate.DROPPED
         arriving = None if entry.is_deleted or entry.has_same_content else entry.size
         if budget.take(arriving=arriving, kept=None if fate is Fate.DROPPED else change.present_size):
-            chosen.append(Change(entry, fate, change.present_size))
+            chosen.append(replace(change, fate=fate))
         else:
             refused.add(entry.path)
     return [each for each in chosen if refused.isdisjoint(folders_of(each.entry.path))]
+
+
+def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
+    """Folders first, each before those in it, because one may replace a file or a link; then the small files."""
+
+    def order(change: Change) -> tuple[int, str]:
+        return -1 if change.entry.is_folder else change.entry.size, change.entry.path
+
+    batch: list[Change] = []
+    total = 0
+    for change in sorted(changes, key=order):
+        if batch and (total + change.entry.size > _BATCH_BYTES or len(batch) == _BATCH_FILES):
+            yield batch
+            batch, total = [], 0
+        batch.append(change)
+        total += change.entry.size
+    if batch:
+        yield batch
 
 
 def _rights(found: os.stat_result) -> tuple[int, int, int]:
