@@ -96,14 +96,19 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     assert (repeated.stdout + repeated.stderr).count("ok copy the application's files") == 1
     assert copied(first).keys() == copied(second).keys() == {".", "uploads", "later"}
 
-    second.folder = second.folder.rename(second.folder.with_name(f"new{project}"))
+    former, before = second.folder, load(find(second.folder))
+    container, records = copied_files.container_name(before.spec.name), before.records
+    second.folder = former.rename(former.with_name(f"new{project}"))
+    stacks.docker("stop", container)
+    wait_until(lambda: str(former) in str(copied_files.read(records).problem), deadline=60, waiting_for="the guard")
+    assert not former.exists()
     second.haop("up")
+    containers.copy_now(Cluster.of(load(find(second.folder))), NO_PROGRESS)
     assert (copied(second)["."], copied(second)["uploads"]) == (str(second.folder), f"new{project}_uploads")
     assert second.run("docker", "compose", "ps", "--all", "--quiet", "db")
 
     second.haop("follow", "--no-files", "--yes")
     assert (copied(first), copied(second)) == (None, None)
-    container = copied_files.container_name(load(find(second.folder)).spec.name)
     assert not stacks.docker("ps", "--all", "--quiet", f"--filter=name={container}")
     assert (second.folder / ".env").read_text() == "PASSWORD=secret"
 

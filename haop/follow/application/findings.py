@@ -77,7 +77,9 @@ def _way_out(own: Relation, report: FilesReport) -> str:
                 "up",
             )
         case Obstacle.DISK:
-            return f"make room on the disk of {follower}; to go without a folder or volume, " + exclude
+            kept = f"docker exec {quote(_printable(report.container))} du -h -d 1 /store/kept"
+            room = f"make room on the disk of {follower}; deleted files take some, too: {kept}"
+            return f"{room}; to go without a folder or volume, " + exclude
         case Obstacle.APPLICATION:
             return f"stop the application's containers on {follower}: docker compose stop SERVICE"
         case Obstacle.OTHER:
