@@ -27,10 +27,10 @@ def refusal_hint(cluster: Cluster) -> str:
     spec = cluster.project.spec
     if retired_passwords.read(cluster.project).get(spec.owner) == cluster.accounts.application.password:
         files = "your application's files and haop's .env" if spec.application.service else ".env"
-        then = "haop up; docker compose up --detach" if spec.application.shares_machine else "haop up"
+        restart = "docker compose up --detach" if spec.application.shares_machine else "restart the application"
         return Hint(
             f"this machine has only a password that was retired on the other one: write the present one, or a new "
-            f"one, into {files} (DATABASE_PASSWORD); then: {then}",
+            f"one, into {files} (DATABASE_PASSWORD); then: haop up; {restart}",
             "up",
         )
     if spec.application.hosts_endpoint and spec.application.service:  # haop neither sets nor looks for its password
