@@ -78,7 +78,7 @@ def restart_with(machine, primary, *changes):
 
 
 def test_emergency_with_a_stopped_node_whose_wal_has_unknown_limits_and_passwords(pair):
-    """Last: the source stays off."""
+    """Last: the loss stays open."""
     source, follower = by_role(pair)
     old = source.cluster
     primary, owner, records = support.primary_of(old), old.project.spec.owner, follower.cluster.project.records
@@ -117,3 +117,9 @@ def test_emergency_with_a_stopped_node_whose_wal_has_unknown_limits_and_password
     follower.try_haop("up")
     assert has_password(follower, "postgres", "by hand")
     assert {each["code"] for each in follower.status()["findings"] if each["severity"] == "error"} == {"commits-lost"}
+
+    source.boot()
+    source.await_finding("superseded")
+    source.haop("follow", "--yes", code=3)
+    assert [each["code"] for each in source.status()["findings"] if each["severity"] != "info"] == ["guard-paused"]
+    assert source.cluster.engine.observe().streams("db1", from_elsewhere=True)
