@@ -386,6 +386,17 @@ def test_the_copy_grows_old_while_the_sources_compose_folder_is_gone(pair):
     assert contents(pair.follower) == {"a": "1", "data/uploads/b": "1"}
 
 
+def test_the_copy_grows_old_while_the_followers_compose_folder_is_gone(pair):
+    write(pair.source, {"compose.yaml": THEIR_LINES, "words": "1"})
+    pair.complete()
+    pair.follower.rename(pair.folder / "renamed")
+    (pair.follower / "words").mkdir(parents=True)
+    assert "after a rename" in pair.copy().problem
+    write(pair.follower, {"shop-ha/haop.toml": ""})
+    pair.complete(exclude=["./shop-ha"])
+    assert contents(pair.follower) == {"compose.yaml": OWN_LINES, "words": "1", "shop-ha/haop.toml": ""}
+
+
 def test_the_followers_link_to_another_disk_is_no_old_copy(pair):
     write(pair.source, {"media/a": "1"})
     (pair.follower / "media").symlink_to("../disk")

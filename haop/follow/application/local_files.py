@@ -9,6 +9,7 @@ from haop.errors import HaopError
 from haop.follow.application import compose_files, rsync
 from haop.follow.application.places import COMPOSE_FOLDER
 from haop.follow.application.protocol import Mounted
+from haop.project import CONFIG
 
 
 class LocalFiles:
@@ -21,6 +22,11 @@ class LocalFiles:
         if self.folder.resolve() != self.folder:
             raise HaopError("it is behind a symbolic link on the follower")
         self.folder.mkdir(parents=True, exist_ok=True)
+
+    def require_project(self) -> None:
+        """After a rename Docker makes the Compose folder anew, with only the folders that a node mounts."""
+        if not any(map(os.path.isfile, (*self.folder.iterdir(), *self.folder.glob(f"*/{CONFIG}")))):
+            raise HaopError(f"{self._place.location} is empty on the follower; after a rename, run haop up there")
 
     def require_inside(self, path: str) -> None:
         """Besides rsync's own check, because the source chooses the names."""

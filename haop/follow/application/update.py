@@ -57,6 +57,8 @@ class Update:
         client = rsync.Client(f"{daemon}/{module.index}", options, self._store.folder)
         self.recover()
         with self._store.manifest(self._place.location, self._task.served_since) as manifest:
+            if name == COMPOSE_FOLDER and manifest.version(self._local.lines_file):
+                self._local.require_project()
             self.found = differences.find(client, self._local, manifest, self._history(served), self._note_files)
             if self.found.is_emptied and name == COMPOSE_FOLDER:  # the application may run on, in a renamed folder
                 raise HaopError("it is empty or gone on the source; after a rename, run haop up there")
