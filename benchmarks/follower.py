@@ -8,7 +8,6 @@ It needs root and micromamba. The two hosts are namespaces, each with its own Do
 
 import itertools
 import os
-import statistics
 import sys
 import time
 import uuid
@@ -43,8 +42,8 @@ def main(files: int = FILES, idle_seconds: int = IDLE_SECONDS) -> None:
             raise SystemExit("the copy has not run while it was measured")
         own, handed_over = hand_over_and_back(forge)
 
-    seconds, percent = max(handed_over) - statistics.mean(own), with_copy[0] - without[0]
-    verdict("seconds that the slower hand-over adds to a stop and start", seconds, GOAL_SECONDS)
+    seconds, percent = max(handed_over) - min(own), with_copy[0] - without[0]
+    verdict("seconds that the slower hand-over adds to the quicker stop and start", seconds, GOAL_SECONDS)
     verdict("per cent of a core that the idle copy adds on the source", percent, GOAL_PERCENT)
     if (files, idle_seconds) == (FILES, IDLE_SECONDS):
         record("follower", "without", {"gap": own, "source": without[0], "machine": without[1]})

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from haop.project.copied_files import container_name
 from haop.system.waiting import wait_until
 from tests.applications.clients import FAILURES
 from tests.applications.writers import writing
@@ -128,7 +127,7 @@ def fail_over_and_reboot(forge):
 
 def raise_max_connections(shell, number):
     """A standby with a lower value stops its replay, and the follower gets no `haop up`."""
-    shell.edit(CONFIG, r"^(# )?max_connections = \d+", f"max_connections = {number}")
+    shell.edit(CONFIG, "^max_connections = .*", f"max_connections = {number}")
     shell.haop("up", "--yes")
 
 
@@ -143,8 +142,13 @@ def await_silence(receiver):
         time.sleep(15)
 
 
+def titles(receiver):
+    """Without the follower's reminder of the changed setting, and its end."""
+    return sorted(title for title in receiver.titles() if not title.endswith("postgres.parameters.max_connections"))
+
+
 def hand_over(forge, receiver, old, new):
-    connections, earlier = max_connections(old), receiver.titles()
+    connections, earlier = max_connections(old), titles(receiver)
     with uploading(forge, f"hand-over to {new.host.name}"):
         new.haop("promote", "--yes", "--start-application")
     client = forge.client(new)
@@ -153,8 +157,8 @@ def hand_over(forge, receiver, old, new):
     assert max_connections(new) == connections
     assert_owners(new)
     old.await_finding(None)
-    wait_until(lambda: len(receiver.messages) >= len(earlier) + 2, deadline=120, waiting_for="two messages")
-    assert sorted(receiver.titles()) == sorted(earlier + HAND_OVER)
+    wait_until(lambda: len(titles(receiver)) >= len(earlier) + 2, deadline=120, waiting_for="two messages")
+    assert titles(receiver) == sorted(earlier + HAND_OVER)
 
 
 def change_and_upload_for_minutes(forge, receiver):
@@ -163,7 +167,7 @@ def change_and_upload_for_minutes(forge, receiver):
     with uploading(forge.await_application(forge.first), "last minutes"):
         until = time.monotonic() + COPY_SECONDS + 10
         time.sleep(ALERT_SECONDS)
-        assert sorted(receiver.titles()) == sorted(HAND_OVER * 2), "no late alert, and none for docker compose up"
+        assert titles(receiver) == sorted(HAND_OVER * 2), "no late alert, and none for docker compose up"
         raise_max_connections(forge.first, 300)
         time.sleep(max(until - time.monotonic(), 10))
 
@@ -229,17 +233,18 @@ def return_the_first_machine(forge, receiver, lost):
 
 
 def assert_files_turn_around(forge, lost):
-    """The returned machine gets the new upload, and sets aside those that only it has."""
+    """The returned machine gets the new upload, and keeps and names those that only it has."""
     first, second = forge.shells
     only_there = set(forge.uploads) - forge.client(second).read()
     assert lost <= only_there
     wait_until(lambda: has_file(first, "After the promotion"), deadline=COPY_SECONDS, pause=1, waiting_for="the copy")
-    folders = wait_until(
-        lambda: first.status()["follow"]["files"]["set_aside"], deadline=60, pause=1, waiting_for="the files' folder"
+    wait_until(
+        lambda: UPLOADS in str(first.status()["follow"]["files"]["edited"]),
+        deadline=60,
+        pause=1,
+        waiting_for="status to name the uploads",
     )
-    grep = ("grep", "--recursive", "--no-filename", "--max-count=1", "^During the ")
-    kept = first.run("docker", "exec", container_name(CLUSTER), *grep, *folders)
-    assert only_there - set(kept.splitlines()) == set()
+    assert [upload for upload in only_there if not has_file(first, upload)] == []
 
 
 def counted(shell, kept):

@@ -11,6 +11,7 @@ from tests.releases.versions import released
 pytestmark = pytest.mark.timeout(1800)
 
 WITHOUT_FILES = "39f6837"  # the release whose follower copies only the database
+OVERRIDE = "docker-compose.override.yml"
 _BUILD_IMAGES = "from tests.journeys.test_without_haop import images; print(*images())"
 
 
@@ -28,12 +29,14 @@ def test_pair_works_with_one_side_upgraded_and_gets_the_files_with_both(forge, u
     first, second = forge.shells
     early, late = {"follower": (second, first), "source": (first, second)}[upgraded_first]
     follow_with_the_release(first, second)
+    assert "extends:" in second.file(OVERRIDE).read_text()
 
     upgrade(early)
     hand_over(forge, first, second)
     hand_over(forge, second, first)
 
     upgrade(late)
+    assert "extends:" not in second.file(OVERRIDE).read_text(), "the follower has the lines of this version"
     get_the_files(forge, first, second)
 
 
@@ -52,7 +55,7 @@ def upgrade(shell):
 
 
 def assert_streams(forge, source, follower):
-    forge.client(source).write(upload := f"Upload {len(forge.uploads)}")
+    forge.await_application(source).write(upload := f"Upload {len(forge.uploads)}")
     wait_until(lambda: upload in rows_on_follower(follower), deadline=60, pause=0.5, waiting_for="the row")
     source.await_finding(None)
     follower.await_finding(None)
