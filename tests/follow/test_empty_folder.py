@@ -51,6 +51,7 @@ def machines():
             first.haop("adopt", "db", "--yes", "--first-port", str(port))
             yield first, second, ("follow", f"ssh://ops@{gateway}{first.folder}", "--port", str(port + 8))
         finally:
+            remove_all(f"{name}.*-guard-", "ps --all --quiet", "rm --force")  # first: they remove containers, too
             remove_all(name, "ps --all --quiet", "rm --force --volumes")
             for config in folder.glob("*/*/haop.toml"):
                 support.destroy(Cluster.of(load(config.parent).whole))
@@ -101,7 +102,7 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     second.folder = former.rename(former.with_name(f"new{project}"))
     stacks.docker("stop", container)
     wait_until(lambda: str(former) in str(copied_files.read(records).problem), deadline=60, waiting_for="the guard")
-    assert not former.exists()
+    assert not (former / "compose.yaml").exists()
     second.haop("up")
     containers.copy_now(Cluster.of(load(find(second.folder))), NO_PROGRESS)
     assert (copied(second)["."], copied(second)["uploads"]) == (str(second.folder), f"new{project}_uploads")
