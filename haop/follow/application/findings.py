@@ -40,7 +40,10 @@ def notes(own: Relation, report: FilesReport) -> Iterator[Finding]:
     """Where the follower's files differ from the source's on purpose."""
     state, follower = report.state, _follower(own)
     if state.edited:
-        advice = f"to get the source's version, delete the file on {follower}; or list it under exclude in [follow]"
+        advice = (
+            "if the source lacks one that the application needs, copy it there; "
+            f"to get the source's version, delete the file on {follower}; or list it under exclude in [follow]"
+        )
         yield Finding(code="files-edited", severity=Severity.INFO, message=f"{edited(state, follower)}; {advice}")
     if state.emptied:
         message = (
