@@ -172,6 +172,15 @@ def test_owners_and_modes_are_kept_but_no_privileges(pair):
     assert "security.capability" not in os.listxattr(pair.follower / "run")
 
 
+def test_the_operators_compose_folder_gets_the_mode_that_protects_its_files(pair):
+    write(pair.source, {".env": "secret"})
+    os.chown(pair.source, 33, 33)
+    pair.source.chmod(0o550)
+    os.chown(pair.follower, 2001, 2002)
+    pair.complete()
+    assert rights(pair.follower) == (2001, 33, 0o750)
+
+
 def test_the_database_and_what_either_machine_excludes_are_left_alone(pair):
     names = ("postgres/base", "a.log", "data/uploads/tmp/a", "rest", "data/uploads/rest")
     write(pair.source, dict.fromkeys(names, "first"))

@@ -120,9 +120,10 @@ class Client:
                 argv = ("rsync", *_ATTRIBUTES, f"--temp-dir={partial}", *options)
                 programs.watch((*argv, f"{self.scratch / _STAGED}/", f"{folder}/"), lambda _line: None)
 
-    def fetch_attributes(self, folder: Path) -> None:
-        """The owner and mode of the place itself."""
-        self._run(("--dirs", "--exclude=*"), folder, lambda _line: None)
+    def fetch_attributes(self, folder: Path, *, owner_stays: bool) -> None:
+        """The owner, group and mode of the place itself."""
+        options = ("--no-owner", "--chmod=Du+rwx") if owner_stays else ()
+        self._run(("--dirs", "--exclude=*", *options), folder, lambda _line: None)
 
     def _list(self, options: Sequence[str], folder: Path, note: Callable[[Entry], None]) -> None:
         blocked = []

@@ -62,13 +62,20 @@ class Update:
             self.found = differences.find(client, self._local, manifest, self._history(served), self._note_files)
             if self.found.is_emptied and name == COMPOSE_FOLDER:  # the application may run on, in a renamed folder
                 raise HaopError("it is empty or gone on the source; after a rename, run haop up there")
-            # The operator must stay able to enter the folder that has haop's.
-            if self.found.has_other_attributes and name != COMPOSE_FOLDER:
-                client.fetch_attributes(self._local.folder)
+            if self.found.has_other_attributes:
+                self._take_attributes(client)
             self._apply(self.found.changes, client, manifest)
             if client.failures:
                 raise HaopError(client.failures[0])
             manifest.complete()
+
+    def _take_attributes(self, client: rsync.Client) -> None:
+        """The operator must stay able to enter the Compose folder, which has haop's."""
+        folder = self._local.folder
+        if self._place.name != COMPOSE_FOLDER:
+            client.fetch_attributes(folder, owner_stays=False)
+        elif folder.stat().st_uid == self._task.user:
+            client.fetch_attributes(folder, owner_stays=True)
 
     def _note_files(self, count: int) -> None:
         if count % 1000 == 0:
