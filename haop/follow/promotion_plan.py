@@ -10,7 +10,7 @@ from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, Refused
 from haop.follow import channel, findings, follower, last_commit
-from haop.follow.application import places, starting, stopping
+from haop.follow.application import coverage, places, starting, stopping
 from haop.follow.application.findings import edited
 from haop.follow.config import link_of
 from haop.follow.findings import ACCEPT_LOSS
@@ -97,6 +97,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         lines.append(findings.last_commit(last_commit.find(cluster)))
         lines += _time_of_files(project, own)
     lines += [*answer.get("warnings", ()), *_edited_files(project, own.term)]
+    lines += _lacking(project, own, can_wait=bool(answer["primary"]) and not accept_loss)
     way = Way.FENCING if accept_loss else Way.PLANNED
     services = tuple(answer["services"]) if "services" in answer else None
     question = f"Stop the writes on {own.peer}, and take them here?"
@@ -222,6 +223,7 @@ def _plan_alone(cluster: Cluster, own: Relation, why: str, *, accept_loss: bool)
         hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
         raise Refused("; ".join(facts), hint=hint)
     facts += _edited_files(project, own.term)
+    facts += _lacking(project, own, can_wait=False)
     return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term, last_commit=last)
 
 
@@ -237,6 +239,15 @@ def _edited_files(project: Project, term: int) -> Iterator[str]:
     state = copied_files.of_term(project.records, term)
     if _copies_files(project) and state and state.edited:
         yield edited(state, "this machine")
+
+
+def _lacking(project: Project, own: Relation, *, can_wait: bool) -> Iterator[str]:
+    """Compose would start the application with an empty volume in place of one that is not copied."""
+    for finding in coverage.of_follower(project, own):
+        if can_wait and finding.code == coverage.NOT_COPIED:
+            hint = Hint(f"{finding.hint}; or go on without those files: {ACCEPT_LOSS}", includes=[finding.hint])
+            raise Refused(finding.message, hint=hint)
+        yield finding.message
 
 
 def _copies_files(project: Project) -> bool:

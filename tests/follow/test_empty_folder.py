@@ -151,4 +151,5 @@ def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application
     assert [each.check for each in problems_of(second)] == ["compose"]
     (second.folder / "compose.yaml").write_text(json.dumps(stack))
     (second.folder / "compose.override.yaml").unlink(missing_ok=True)
-    assert [each.check for each in problems_of(second)] == ["lines", "image", "path", "path", "volume", "network"]
+    checks = [each.check for each in problems_of(second)]
+    assert checks == ["files", "lines", "image", "path", "path", "volume", "network"]

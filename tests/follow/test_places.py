@@ -5,6 +5,7 @@ import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,11 +13,14 @@ from haop.adoption import application
 from haop.adoption.copy import with_paths_in
 from haop.adoption.record import AdoptedVolume, ComposeProject, Override, Record
 from haop.errors import HaopError, Refused
+from haop.follow import promotion_plan
 from haop.follow.application import coverage, declared, limits, plan, survey
 from haop.follow.application.declared import PROJECT, Site
 from haop.follow.application.sizes import Size
 from haop.follow.application.survey import Survey
 from haop.follow.files import specification
+from haop.follow.images import ServiceImage
+from haop.project.relation import Stage
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker Compose")]
 
@@ -195,8 +199,27 @@ def test_a_volume_that_is_neither_copied_nor_excluded_is_a_finding(source, tmp_p
     found = replace(source[1], places=[each for each in source[1].places if each.mount.name == "fixed"])
 
     def codes(record, *exclude):
-        return [each.code for each in coverage.of_source(found, record, exclude, "")]
+        return [each.code for each in coverage.of_places(found, record, exclude, "")]
 
     without = planned(source, tmp_path, exclude=("fixed",)).record
     assert codes(planned(source, tmp_path).record) == codes(without, "fixed") == []
     assert codes(without, "fixes") == ["files-not-copied", "files-exclude-unused"]
+
+
+def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source, tmp_path, monkeypatch):
+    images = [ServiceImage(service="web", name=name, is_built=False, theirs=None) for name in ("old", f"{PROJECT}-new")]
+    found = replace(source[1], places=[each for each in source[1].places if each.mount.name == "fixed"], images=images)
+    record = planned(source, tmp_path, exclude=("fixed",)).record
+    project, own = Mock(records=tmp_path), Mock(stage=Stage.FOLLOWER, peer="first")
+    coverage.places.record(tmp_path).write(record)
+    monkeypatch.setattr(coverage.places, "copied", Mock(return_value=record))
+    monkeypatch.setattr(survey, "of", Mock(return_value=found))
+    monkeypatch.setattr(coverage, "lines_of", Mock(return_value=source[0]))
+    monkeypatch.setattr(coverage.Containers, "has_image", lambda _self, name: name == "old")
+
+    volume, image = (each.message for each in coverage.findings(project, own))
+    assert volume.endswith("does not copy: fixed")
+    assert "pull or build: shop-new;" in image
+    assert [*promotion_plan._lacking(project, own, can_wait=False)] == [volume, image]
+    with pytest.raises(Refused, match="does not copy: fixed"):
+        list(promotion_plan._lacking(project, own, can_wait=True))

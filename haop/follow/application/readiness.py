@@ -14,7 +14,7 @@ from haop.docker import volumes
 from haop.docker.containers import GUEST, Containers
 from haop.endpoint import guest
 from haop.errors import CommandFailed
-from haop.follow.application import findings, logins
+from haop.follow.application import coverage, findings, logins
 from haop.follow.config import link_of
 from haop.follow.findings import follow_command
 from haop.model.hint import only_up
@@ -72,6 +72,9 @@ def of_copy(project: Project, own: Relation) -> Iterator[Problem]:
         report = FilesReport(state=state, container=copied_files.container_name(project.spec.name), at=now)
         finding = findings.too_old(own, report)
         yield Problem("files", finding.message, finding.hint)
+    for finding in coverage.of_follower(project, own):
+        if finding.code == coverage.NOT_COPIED:
+            yield Problem("files", finding.message, finding.hint)
 
 
 def refused_logins(cluster: Cluster, node: str, lines: Override) -> list[logins.Login]:
