@@ -62,7 +62,7 @@ def of_places(found: Survey, record: Places, exclude: Sequence[str], command: st
     if missing or undeclared:
         declare = f"name {', '.join(undeclared)} in the Compose files or their .env; then " if undeclared else ""
         yield Finding(
-            code=NOT_COPIED,
+            code="files-not-copied",
             severity=Severity.WARNING,
             message=f"the application mounts what the follower does not copy: {', '.join(missing + undeclared)}",
             hint=Hint(f"{declare}{command}; or add it to exclude under [follow], then: haop up", "up"),

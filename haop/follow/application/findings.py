@@ -56,7 +56,7 @@ def notes(own: Relation, report: FilesReport) -> Iterator[Finding]:
         container, folder = _printable(report.container), _printable(state.set_aside[0])
         message = (
             f"files that only {follower} had were set aside in {_listed(state.set_aside, len(state.set_aside))}; "
-            f"on {follower}, get a folder with: docker cp {quote(f'{container}:{folder}')} . ; "
+            f"on {follower}, get a folder with: docker cp {quote(f'{container}:{folder}')} ~/ ; "
             f"then delete it: docker exec {quote(container)} rm -r {quote(folder)}"
         )
         yield Finding(code="files-set-aside", severity=Severity.INFO, message=message)
