@@ -50,6 +50,9 @@ class Feature:
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Called once replication is verified, before services are restarted for a changed `haop.toml`."""
 
+    def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
+        """Wait until the feature's own ones among these work."""
+
     def before_replacement(self, cluster: Cluster) -> None:
         """Note what only the present data can tell: a command is about to replace them by older ones."""
 

@@ -62,6 +62,13 @@ class FollowFeature(Feature):
             with tolerated("the places of the application's files were not updated", HaopError, OSError):
                 recording.refresh(cluster.project)
 
+    def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
+        """The link reports once it listens. Until then `haop promote` would take this machine for lost."""
+        if LINK in sidecars:
+            from haop.follow import follower
+
+            follower.await_contact(cluster.project, lambda _contact: True)
+
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:

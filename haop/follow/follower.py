@@ -176,8 +176,8 @@ def is_settled(contact: Contact) -> bool:
     if not (here and there and contact.theirs) or contact.theirs.cloned:
         return False
     has_caught_up = here.is_streaming and contact.lag_seconds is not None and contact.lag_seconds < INTERVAL_SECONDS
-    if (files := contact.own.files) and is_old(files.state, files.at):  # its container may just have started
-        has_caught_up = False
+    if (files := contact.own.files) and is_old(files.state, files.at) and not files.state.obstacle:
+        has_caught_up = False  # its container may just have started
     return has_caught_up or findings.why_not_streaming(there, here) is not None
 
 

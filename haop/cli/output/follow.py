@@ -39,6 +39,8 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
     spec, primary = cluster.project.spec, assessment.status.primary
     start = [f"start the application: {command}"] if command else []
     before = [f"this machine takes the writes; {each}" for each in start]
+    if command and plan.way is Way.PLANNED:
+        before.append(f"stop the application on {plan.peer}")
     usual = started(cluster, assessment, *before, tolerated=NEW_REPOSITORY_FINDINGS)
     lost = [finding for finding in assessment.findings if finding.code == "commits-lost"]
     if not (lost and primary) or assessment.refused_writes:
