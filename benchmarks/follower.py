@@ -59,7 +59,7 @@ def fill(shell: Account, files: int) -> None:
         path.write_bytes(os.urandom(FILE_BYTES))
     shell.own(UPLOADS)
     scale = max(round(files * FILE_BYTES / _BYTES_OF_A_SCALE), 1)
-    pgbench = ("pgbench", "--username=gitea", "--initialize", "--init-steps=dtGvp", f"--scale={scale}")
+    pgbench = ("pgbench", "--username=gitea", "--initialize", "--init-steps=dtGvp", f"--scale={scale}", "gitea")
     shell.run("docker", "compose", "exec", "-T", "db", *pgbench)
 
 
