@@ -32,7 +32,8 @@ def main(files: int = FILES, idle_seconds: int = IDLE_SECONDS) -> None:
         first, second = forge.shells
         fill(first, files)
         first.haop("adopt", "db", "--yes")
-        second.haop("follow", first.url, "--no-files", "--yes")
+        second.haop("follow", first.url, "--files", "--yes")
+        second.haop("follow", "--no-files", "--yes")
         without = idle(first, idle_seconds)
         second.haop("follow", "--files", "--yes")
         with_copy = idle(first, idle_seconds)
