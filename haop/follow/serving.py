@@ -1,5 +1,6 @@
 """A promotion serves the clients first: their routes and the application do not wait for standby and backups."""
 
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -18,9 +19,13 @@ from haop.operations.apply import apply
 from haop.pooler.config import poolers
 from haop.pooler.feature import FEATURE as POOLER
 from haop.project import ENV, Project, relation
+from haop.system.clock import scaled
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
+
+# On a small machine a clone beside it doubles the time of that start. Many applications have no health check.
+_HEAD_START_SECONDS = 5.0
 
 
 class Serving:
@@ -124,6 +129,8 @@ class Serving:
         if missing := application.missing():
             operator.warn(f"not started, because the Compose files here lack them: {', '.join(missing)}")
         operator.remark("the application is started: point your DNS name or load balancer at this machine")
+        with operator.step("leave the machine to the application's start"):
+            time.sleep(scaled(_HEAD_START_SECONDS))
 
     def _examine_passwords(self, cluster: Cluster, primary: str) -> None:
         """Its files may be older or newer than the data. A locked-out application often keeps running."""

@@ -139,7 +139,9 @@ VARIABLES = [
     ("SECRET_KEY", "hush", NEITHER),
 ]
 ARRAYS = 'databases = [{name = "wiki", owner = "wiki", extensions = ["hstore"]}]\nroles = [{name = "reports"}]\n'
-FEW_SENDERS = {"postgres.parameters.max_wal_senders": 5} | {f"follow.{key}": None for key in ("exclude", "files", "peer", "port")}
+FEW_SENDERS = {"postgres.parameters.max_wal_senders": 5} | {
+    f"follow.{key}": None for key in ("exclude", "files", "peer", "port")
+}
 NEW_HOSTS = tuple(f"h{n}=ssh://h{n},10.0.1.{n}" for n in (1, 2, 3))
 
 
