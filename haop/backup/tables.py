@@ -3,13 +3,13 @@
 Also writes the statements with which the operator moves the restored objects back to their former schemas.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 
 from haop.backup import table_import, table_manifest
+from haop.backup.identifiers import quoted
 from haop.backup.recovery import Recovery
 from haop.backup.service import NotAtTarget
 from haop.backup.table_import import Loader
@@ -148,20 +148,6 @@ def _advising_an_earlier_time() -> Iterator[None]:
             raise
         hint = "check the name; if it was dropped before that time, choose an earlier one: haop backup list"
         raise HaopError(error.message, hint=hint) from error
-
-
-def quoted(name: str, keywords: Collection[str] = ()) -> str:
-    r"""A name as SQL needs it, on one line.
-
-    >>> print(quoted("orders"), quoted("user", {"user"}), quoted('a"b'), quoted("a\nb"))
-    orders "user" "a""b" U&"a\+00000Ab"
-    """
-    if re.fullmatch("[a-z_][a-z0-9_]*", name) and name not in keywords:
-        return name
-    doubled = name.replace('"', '""')
-    if name.isprintable():
-        return f'"{doubled}"'
-    return 'U&"{}"'.format("".join(c if c.isprintable() and c != "\\" else f"\\+{ord(c):06X}" for c in doubled))
 
 
 def _finish(
