@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import groupby
 
+from haop.backup.commit import Commit, Histories
 from haop.backup.repository import Backup, History, Repository, local_time
 from haop.errors import Refused
 from haop.model.lsn import Lsn
@@ -18,11 +19,12 @@ _PAGE = 8192
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A recovery target: a time, an LSN, or the name of a restore point or backup. Default: the latest state."""
+    """A time, an LSN, the name of a restore point or backup, or a commit to leave out. Default: the latest state."""
 
     time: datetime | None = None
     lsn: Lsn | None = None
     name: str | None = None
+    before: Commit | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,13 +47,18 @@ class WalRun:
     limit: Lsn | None = None  # the last segment is from an ancestor timeline, and is valid only up to this LSN
     gap: str | None = None  # the name of the first missing segment, if later ones exist
 
+    @property
+    def runs(self) -> list[str]:
+        """The segments as `backup.sh` takes them."""
+        runs = [[*run] for _, run in groupby(self.segments, lambda segment: segment[0])]
+        return [f"{run[0][0]}:{run[0][1]}:{run[-1][1]}" for run in runs]
+
     def arguments(self, time: datetime | None = None, lsn: Lsn | None = None, end: Lsn | None = None) -> list[str]:
         """The arguments of `backup.sh scan`, to read up to `time` or `lsn`; `end` is the backup's end LSN."""
-        runs = [[*run] for _, run in groupby(self.segments, lambda segment: segment[0])]
         until = min(filter(None, (lsn, self.limit)), default=None)
         moment = f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}" if time else None
         limits = (str(each or "-") for each in (self.start, end, moment, until))
-        return ["scan", *limits, *(f"{run[0][0]}:{run[0][1]}:{run[-1][1]}" for run in runs)]
+        return ["scan", *limits, *self.runs]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,6 +125,11 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
         history = next(
             (each for each in (history, *abandoned) if each.has(timeline, lsn)), repository.history_of(timeline)
         )
+    elif target.before:
+        title, lsn = f"the state before commit {target.before}", target.before.lsn
+        if not (containing := Histories(repository).containing(target.before)):
+            raise _unreachable_error(f"{title}: the archive has no WAL at {lsn}", repository)
+        history = containing
     elif lsn:
         title = f"the state at {lsn}"
     backups = tuple(

@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Self
 
 from haop.backup import choice, former
-from haop.backup.choice import Choice, Target
+from haop.backup.before import CommitReader
+from haop.backup.choice import Choice, Route, Target
 from haop.backup.config import Archive
 from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService, concise_errors
@@ -55,6 +56,7 @@ class Recovery:
         """
         self.service, self.repository, self.accept_loss, self._fetch = service, repository, accept_loss, fetch
         self.route = choice.route(repository, target, SYSTEM_CLOCK.now())
+        self._before = target.before
         self.warnings: list[str] = []
         self._damaged: set[str] = set()
         self._archive_lag: str | None = None
@@ -112,15 +114,34 @@ class Recovery:
             if not self._damaged.isdisjoint(self.repository.chain(backup)):
                 continue
             self._fetch(backup)
-            wal = choice.wal_run(self.repository, self.route.history, backup.start)
-            scan = self.service.scan(wal.arguments(self.route.time, self.route.lsn, backup.end))
-            if found := choice.choose(self.repository, self.route, backup, wal, scan):
+            found = self._stop_before(backup, self._before.lsn) if self._before else self._stop(backup, self.route)
+            if found:
                 return replace(found, missing=found.missing or self._archive_lag)
-            self._warn(
-                f"backup {backup.id} cannot be used: {choice.rejection_reason(self.repository, self.route, wal, scan)}"
-            )
         hint = "see all damage: haop backup verify"
         raise Refused(f"cannot restore {self.route.title}: {'; '.join(self.warnings)}", hint=hint)
+
+    def _stop(self, backup: Backup, route: Route) -> Choice | None:
+        wal = choice.wal_run(self.repository, route.history, backup.start)
+        scan = self.service.scan(wal.arguments(route.time, route.lsn, backup.end))
+        if not (found := choice.choose(self.repository, route, backup, wal, scan)):
+            reason = choice.rejection_reason(self.repository, route, wal, scan)
+            self._warn(f"backup {backup.id} cannot be used: {reason}")
+        return found
+
+    def _stop_before(self, backup: Backup, commit: Lsn) -> Choice | None:
+        effect = CommitReader(self.service.run, self.repository, self.route).first_effect(commit, backup.start)
+        if effect < backup.end:
+            self._warn(f"backup {backup.id} cannot be used: it ended while the database was being dropped")
+            return None
+        found = self._stop(backup, replace(self.route, lsn=effect))
+        if found and effect < commit:
+            meanwhile = choice.wal_run(self.repository, self.route.history, effect)
+            if last := self.service.scan(meanwhile.arguments(lsn=commit)).commit:
+                self._warn(
+                    "the restore ends where DROP DATABASE began, so it also leaves out the transactions that committed "
+                    f"while that command ran, the last one at {last.astimezone().isoformat(' ', 'microseconds')}"
+                )
+        return found
 
     def _warn(self, text: str) -> None:
         if text not in self.warnings:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Self
 
@@ -26,6 +26,11 @@ _SCRIPT = "backup.sh"
 
 class NotAtTarget(HaopError):
     """A table, schema or database did not exist at the target of the recovery."""
+
+
+class _OlderScript(Refused):
+    def __init__(self) -> None:
+        super().__init__("the backup service has the script of an older haop", hint=only_up("update it"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +107,19 @@ class BackupService:
 
         Raises:
             HaopError: the script failed.
+            Refused: the service has an older haop's script, which lacks that command.
         """
+        with suppress(_OlderScript):
+            return self._run(arguments)
+        self._update_script()
+        return self._run(arguments)
+
+    def _update_script(self) -> None:
+        """This reaches only a service that runs its script from `stack/`."""
+        if not self.cluster.project.spec.hosts:
+            render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
+
+    def _run(self, arguments: Sequence[str]) -> str:
         with concise_errors():
             if self.read_only:
                 return b"".join(self.run_isolated(arguments, lambda _: None)).decode(errors="replace")
@@ -122,11 +139,11 @@ class BackupService:
         """
         arguments = ("state", *(["alone"] if nowait else []))
         found = repository.parse(self.run(*arguments).splitlines())
-        if found.format != repository.FORMAT and not self.cluster.project.spec.hosts:  # it runs from `stack/`
-            render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
+        if found.format != repository.FORMAT:
+            self._update_script()
             found = repository.parse(self.run(*arguments).splitlines())
         if found.format != repository.FORMAT:
-            raise Refused("the backup service has the script of an older haop", hint=only_up("update it"))
+            raise _OlderScript
         if found.folder != self.archive.repository and not self.subrepository:
             raise Refused(f"the backup service still uses {found.folder}", hint=Hint("apply haop.toml: haop up", "up"))
         return found
@@ -198,6 +215,8 @@ def concise_errors() -> Iterator[None]:
         *before, reason = _REASON.split(error.reason)
         if not before:
             raise
+        if reason.startswith("unknown command: "):
+            raise _OlderScript from error
         kind = NotAtTarget if "there was no " in reason else HaopError  # psql does not pass the SQLSTATE on
         raise kind(reason, hint=error.hint) from error
 

@@ -42,12 +42,7 @@ read_file() {
 scan() {  # LSN, the end of the backup or "-", time, LSN, runs
     begin=$1 consistent=$2 until_time=$3 until_lsn=$4
     shift 4
-    segment_size
-    require_unpacker
-    work=$(mktemp -d /tmp/haop.XXXXXX)
-    trap 'exit 143' INT TERM PIPE
-    trap 'kill "$ticker"; rm -rf "$work"' EXIT
-    printf '%s\n' "$@" | awk -F : 'NF { for (number = $2; number <= $3; number++) printf "%s %.0f\n", $1, number }' >"$work/list"
+    begin_reading "$@"
     read_segments transactions
     printf '%s %s\n' commit "$commit" later "$later" end "$end" damaged "$damaged" | awk 'NF == 2'
     # PostgreSQL's target "immediate" needs one more record, which a quiet cluster may not have written.
@@ -55,6 +50,15 @@ scan() {  # LSN, the end of the backup or "-", time, LSN, runs
         read_segments records_of_backup
     fi
     if [ "$stop" ]; then echo "stop $stop"; fi
+}
+
+begin_reading() {  # runs: lists their segments in the temporary folder work
+    segment_size
+    require_unpacker
+    work=$(mktemp -d /tmp/haop.XXXXXX)
+    trap 'exit 143' INT TERM PIPE
+    trap 'kill "$ticker"; rm -rf "$work"' EXIT
+    printf '%s\n' "$@" | awk -F : 'NF { for (number = $2; number <= $3; number++) printf "%s %.0f\n", $1, number }' >"$work/list"
 }
 
 read_segments() {  # the function that finds stop, commit and later in a batch of segments
@@ -96,7 +100,16 @@ FOUND
 
 # Deletes the segments before the last complete record. The next ones are read from its beginning: pg_waldump fails where it
 # finds no complete record, also if one record is merely longer than the batch.
-delete_read_segments() {
+delete_begin_reading() {  # runs: lists their segments in the temporary folder work
+    segment_size
+    require_unpacker
+    work=$(mktemp -d /tmp/haop.XXXXXX)
+    trap 'exit 143' INT TERM PIPE
+    trap 'kill "$ticker"; rm -rf "$work"' EXIT
+    printf '%s\n' "$@" | awk -F : 'NF { for (number = $2; number <= $3; number++) printf "%s %.0f\n", $1, number }' >"$work/list"
+}
+
+read_segments() {
     back=8192
     while [ "$(($(position "$end") - back))" -gt "$(position "$from")" ]; do
         found=$(dump_from "$(lsn_of "$(($(position "$end") - back))")" 2>/dev/null | sed -n 's|^rmgr: [^,]*,[^,]*, lsn: \([0-9A-F/]*\),.*|\1|p' | tail -n 1)

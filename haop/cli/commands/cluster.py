@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 from haop.cli.commands import restore_options
-from haop.cli.commands.restore_options import LineOption, LsnOption, NameOption, TimeOption
+from haop.cli.commands.restore_options import BeforeOption, LineOption, LsnOption, NameOption, TimeOption
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, YesOption, node_argument
@@ -35,6 +35,7 @@ def up(
         ),
     ] = False,
     from_backup: Annotated[bool, typer.Option("--from-backup", help=_FROM_BACKUP)] = False,
+    before: BeforeOption = None,
     to_time: TimeOption = None,
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
@@ -75,11 +76,11 @@ def up(
     from haop.operations.up import up as operation
 
     terminal = Terminal(yes)
-    request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
+    request = restore_options.request(to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes)
     hint = Hint(
         "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore", "restore", "up"
     )
-    if not from_backup and (to_time or to_name or to_lsn or line):
+    if not from_backup and (before or to_time or to_name or to_lsn or line):
         raise Refused("a target and --line are options of --from-backup", hint=hint)
     cluster = open_cluster(ctx, changing="up", replacing=from_backup, reads=Reads.FOLDER)
     if accept_loss and not (from_backup or cluster.project.spec.hosts):

@@ -9,6 +9,7 @@ import typer
 from haop.cli.commands import restore_options
 from haop.cli.commands.restore_options import (
     AcceptLossOption,
+    BeforeOption,
     LineOption,
     LsnOption,
     NameOption,
@@ -60,6 +61,7 @@ def register(app: typer.Typer) -> None:
 
 def restore(
     ctx: typer.Context,
+    before: BeforeOption = None,
     to_time: TimeOption = None,
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
@@ -87,12 +89,13 @@ def restore(
 
     \b
     Examples:
+      haop restore --table public.orders --before 0/7A3F120
       haop restore --table public.orders --to-time "2026-01-31 12:00"
       haop restore --table pages --database wiki --latest
       haop restore --to-name before-migration-42 --dry-run
       haop restore --latest
     """
-    target = parse_target(to_time, to_name, to_lsn, latest=latest)
+    target = parse_target(to_time, to_name, to_lsn, before, latest=latest)
     partial = bool(table or schema) or database is not None or username is not None
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore")
     if partial:
@@ -114,6 +117,7 @@ def copy(
     first_port: Annotated[
         int | None, typer.Option("--first-port", min=1, max=65535, help="Port of the first node; default: a free one.")
     ] = None,
+    before: BeforeOption = None,
     to_time: TimeOption = None,
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
@@ -149,7 +153,7 @@ def copy(
     from haop.cli.output import restore as results
     from haop.operations.init import InitOptions
 
-    request = restore_options.request(to_time, to_name, to_lsn, line, accept_loss=accept_loss, yes=yes)
+    request = restore_options.request(to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes)
     bindir = str(pg_bindir.resolve()) if pg_bindir else None
     options = operation.Options(InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image)
     where = folder(ctx) / directory

@@ -18,44 +18,59 @@ if TYPE_CHECKING:
 
 _TIME_HELP = 'As "2026-01-31 12:00", "yesterday 14:00" or "10 minutes ago"; default zone: this machine\'s.'
 _NAME_HELP = "Name of a restore point (the newest with that name) or of a backup."
+_BEFORE_HELP = "Everything before this commit of haop backup changes, as 0/7A3F120 or 0/7A3F120@2."
 _ACCEPT_LOSS_HELP = "If WAL is damaged or missing, restore what comes before it."
 _LINE_HELP = "If several clusters have written to the backups: which one to restore."
 TimeOption = Annotated[str | None, typer.Option("--to-time", metavar="TIME", help=_TIME_HELP)]
 NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAME_HELP)]
 LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
+BeforeOption = Annotated[str | None, typer.Option("--before", metavar="COMMIT", help=_BEFORE_HELP)]
 AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS_HELP)]
 LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_LINE_HELP)]
 
 
-def parse_target(time: str | None, name: str | None, lsn: str | None, *, latest: bool) -> "Target":
+def parse_target(time: str | None, name: str | None, lsn: str | None, before: str | None, *, latest: bool) -> "Target":
     """The recovery target of these options.
 
     Raises:
         Refused: not exactly one was given, or it cannot be read.
     """
     from haop.backup.choice import Target
+    from haop.backup.commit import Commit
     from haop.model.lsn import Lsn
 
-    given = [each for each in (time, name, lsn) if each is not None]
+    given = [each for each in (time, name, lsn, before) if each is not None]
     if len(given) + latest != 1 or "" in given:
         last = "" if len(given) > 1 and not latest else " and --latest"
-        hint = f"one of --to-time, --to-name, --to-lsn{last}; what is possible: haop backup list"
+        hint = f"one of --before, --to-time, --to-name, --to-lsn{last}; what is possible: haop backup list"
         several = " Several were given." if len(given) + latest > 1 else ""
         raise Refused(f"restore to which moment?{several}", hint=hint)
     try:
         position = Lsn.parse(lsn) if lsn else None
     except (ValueError, OverflowError) as error:
         raise Refused(f"cannot read {lsn!r}", hint="--to-lsn 0/3000148") from error
-    return Target(values.moment("--to-time", time) if time else None, position, name)
+    try:
+        commit = Commit.parse(before) if before else None
+    except ValueError as error:
+        hint = "--before takes a commit of haop backup changes, as 0/7A3F120 or 0/7A3F120@2; for a time, use --to-time"
+        raise Refused(f"cannot read {before!r}", hint=hint) from error
+    return Target(values.moment("--to-time", time) if time else None, position, name, commit)
 
 
 def request(
-    time: str | None, name: str | None, lsn: str | None, line: str | None, *, accept_loss: bool, yes: bool
+    time: str | None,
+    name: str | None,
+    lsn: str | None,
+    before: str | None,
+    line: str | None,
+    *,
+    accept_loss: bool,
+    yes: bool,
 ) -> "Request":
     """The restore request for a new cluster; without a target, the latest state."""
     from haop.backup.from_backup import Request
 
-    target = parse_target(time, name, lsn, latest=(time, name, lsn) == (None, None, None))
+    target = parse_target(time, name, lsn, before, latest={time, name, lsn, before} == {None})
     return Request(
         target=target,
         accept_loss=accept_loss,
