@@ -5,6 +5,9 @@
 # pre-data and post-data sections; both texts; and the rows of each table, which end with a line "\.".
 table() {  # DATABASE NEW WISH SQL FINGERPRINT...
     owner=$2
+    options=$PGOPTIONS
+    if [ "$login_triggers" ]; then options="$options -c event_triggers=off"; fi  # a login trigger could run
+    (PGOPTIONS=$options roll_back_prepared)
     maintain_copy -v name="$1" >/dev/null <<'SQL'
 SELECT set_config('haop.database', :'name', false);
 DO $$ BEGIN
@@ -21,8 +24,6 @@ SQL
     printf '%s\n' "$4" >"$private/prepare.sql"
     shift 4
     printf '%s\n' "$@" >"$private/live"
-    options=$PGOPTIONS
-    if [ "$login_triggers" ]; then options="$options -c event_triggers=off"; fi  # a login trigger could run
     (PGOPTIONS=$options psql_in_copy -v new="$owner" -v wish="$wish" -v folder="$private" -f "$private/prepare.sql" >/dev/null)
     dump pre-data
     dump post-data
@@ -30,6 +31,19 @@ SQL
     printf '%s %s\n' "$(wc -c <"$private/pre-data")" "$(wc -c <"$private/post-data")"
     cat "$private/pre-data" "$private/post-data"
     as_owner -f "$private/rows.sql"
+}
+
+# These transactions had not committed at the target, and would hold their locks forever.
+roll_back_prepared() {
+    maintain_copy <<'SQL' >"$private/databases"
+SELECT regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g')
+    FROM pg_database WHERE datallowconn AND datname IN (SELECT database FROM pg_prepared_xacts)
+SQL
+    while read -r address; do
+        psql_in_copy -d "postgresql:///$address" <<'SQL'
+SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts WHERE database = current_database() \gexec
+SQL
+    done <"$private/databases"
 }
 
 dump() {  # a section, into a file of its name: without the two commands of psql, which haop cannot run
