@@ -100,16 +100,7 @@ FOUND
 
 # Deletes the segments before the last complete record. The next ones are read from its beginning: pg_waldump fails where it
 # finds no complete record, also if one record is merely longer than the batch.
-delete_begin_reading() {  # runs: lists their segments in the temporary folder work
-    segment_size
-    require_unpacker
-    work=$(mktemp -d /tmp/haop.XXXXXX)
-    trap 'exit 143' INT TERM PIPE
-    trap 'kill "$ticker"; rm -rf "$work"' EXIT
-    printf '%s\n' "$@" | awk -F : 'NF { for (number = $2; number <= $3; number++) printf "%s %.0f\n", $1, number }' >"$work/list"
-}
-
-read_segments() {
+delete_read_segments() {
     back=8192
     while [ "$(($(position "$end") - back))" -gt "$(position "$from")" ]; do
         found=$(dump_from "$(lsn_of "$(($(position "$end") - back))")" 2>/dev/null | sed -n 's|^rmgr: [^,]*,[^,]*, lsn: \([0-9A-F/]*\),.*|\1|p' | tail -n 1)
