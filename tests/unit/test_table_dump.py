@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from haop.backup.table_manifest import TableDump
+from haop.backup.tables.manifest import TableDump
 from haop.errors import HaopError
 
 KEYS = ("objects", "needs", "loads", "sequences", "extensions", "reused", "used_schemas", "authors", "left_out")

@@ -23,7 +23,7 @@ from haop.cli.output import show
 
 if TYPE_CHECKING:
     from haop.backup.choice import Target
-    from haop.backup.tables import TableSelection
+    from haop.backup.tables.selection import TableSelection
     from haop.cluster import Cluster
 
 TablesOption = Annotated[
@@ -99,7 +99,7 @@ def restore(
     partial = bool(table or schema) or database is not None or username is not None
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore")
     if partial:
-        from haop.backup.selection import parse_selection
+        from haop.backup.tables.selection import parse_selection
 
         default, _ = cluster.project.spec.database_and_role(None, username)
         selection = parse_selection(table or [], schema or [], database, default, username)
@@ -181,8 +181,8 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool,
 def _restore_tables(
     cluster: "Cluster", target: "Target", selection: "TableSelection", *, accept_loss: bool, dry_run: bool
 ) -> None:
-    from haop.backup import tables
     from haop.backup.recovery import Recovery
+    from haop.backup.tables import restore as tables
     from haop.cli.output import restore as results
 
     tables.destination(cluster, selection)

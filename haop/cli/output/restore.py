@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from functools import partial
 
 from haop.backup.recovery import Recovery
-from haop.backup.tables import RestoredTables, TableSelection
+from haop.backup.tables.restore import RestoredTables
+from haop.backup.tables.selection import TableSelection
 from haop.cli.output import Result, styled
 from haop.cli.output.cluster import started
 from haop.cli.output.console import warn
@@ -58,7 +59,7 @@ def _contents(restored: RestoredTables) -> list[str]:
 
 
 def _next_steps(restored: RestoredTables) -> list[str]:
-    move_back, schemas = restored.move_back, ", ".join(restored.manifest.schemas)
+    move_back, schemas = restored.moves, ", ".join(restored.manifest.schemas)
     lines = []
     if move_back.statements:
         subjects = _abbreviate([f"{each.home}.{each.name}" for each in move_back.subjects], limit=3)

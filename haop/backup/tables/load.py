@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import psycopg
 from psycopg import sql
 
-from haop.backup.table_manifest import RELATIONS, Item, Manifest, TableDump
+from haop.backup.tables.manifest import RELATIONS, Item, Manifest, TableDump
 from haop.errors import HaopError
 from haop.model.service import Endpoint
 from haop.postgres import roles as scram
@@ -93,7 +93,7 @@ def reassign_constructors(link: BoundedConnection, manifest: Manifest) -> None:
     """
     schemas = {"schemas": manifest.schemas}
     with link.transaction():
-        found = link.execute(query("backup/constructors"), schemas).fetchall()
+        found = link.execute(query("backup/tables/constructors"), schemas).fetchall()
         owners = "SELECT oid, proowner FROM pg_proc WHERE oid = ANY (%s::oid[])", [[oid for oid, _ in found]]
         before = set(link.execute(*owners))
         for _, statement in found:
@@ -196,7 +196,7 @@ class _FormerNames:
             with suppress(psycopg.ProgrammingError), self._link.transaction():
                 self._drops += self._create(each)
                 self._missing.remove(each)
-        self._link.execute(query("backup/search_path"), self._path)
+        self._link.execute(query("backup/tables/search_path"), self._path)
 
     def remove(self) -> None:
         """Drop the stand-ins, and the schemas that were created for them."""

@@ -1,10 +1,23 @@
 """The tables and schemas that the options of `haop restore` name. Pure."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from haop.backup.identifiers import parse_schema_name, parse_table_name, require_name
-from haop.backup.tables import TableSelection
 from haop.errors import Refused
+
+
+@dataclass(frozen=True, slots=True)
+class TableSelection:
+    """The tables and schemas to restore."""
+
+    tables: Sequence[tuple[str, str]]  # schema and name
+    schemas: Sequence[str]
+    database: str
+    role: str | None = None  # loads and owns them; None: the owner in haop.toml, or else their former owner
+
+    def __str__(self) -> str:
+        return ", ".join([*map(".".join, self.tables), *(f"schema {name}" for name in self.schemas)])
 
 
 def parse_selection(

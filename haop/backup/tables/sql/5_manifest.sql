@@ -1,4 +1,4 @@
--- Writes the files "manifest" (see haop/backup/table_manifest.py) and "rows.sql", which prints the rows in its order.
+-- Writes the files "manifest" (see haop/backup/tables/manifest.py) and "rows.sql", which prints the rows in its order.
 
 -- A unit moves back as one: a table with its partitions, indexes and sequences; a range type with its constructors.
 CREATE TEMP TABLE units AS

@@ -150,7 +150,7 @@ def has_database(link: BoundedConnection, name: str) -> bool:
     return bool(link.execute("SELECT 1 FROM pg_database WHERE datname::text = %s", [name]).fetchone())
 
 
-def request(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], user: str) -> list[str]:
+def script_arguments(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], user: str) -> list[str]:
     """The arguments WISH, SQL and FINGERPRINT of `table` in the backup script.
 
     Args:
@@ -158,11 +158,13 @@ def request(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], us
         asked: schemas and tables; None stands for the whole schema.
         user: an object in a schema that this role cannot use is not reused.
     """
-    definitions = query("backup/definitions")
+    definitions = query("backup/tables/definitions")
     found = link.execute(_FINGERPRINTS.format(definitions), {"user": user, "most": _MAX_FINGERPRINTS})
     fingerprints, step = [row[0] for row in found], _FINGERPRINTS_PER_ARGUMENT
     selection = {"asked": asked, "extensions": dict(link.execute(_EXTENSIONS).fetchall())}
-    first, *rest = (query(f"backup/{name}") for name in ("1_wanted", "2_needed", "3_left_out", "4_moved", "5_manifest"))
+    first, *rest = (
+        query(f"backup/tables/{name}") for name in ("1_wanted", "2_needed", "3_left_out", "4_moved", "5_manifest")
+    )
     script = "\n".join([first, f"CREATE TEMP TABLE fingerprints AS\n{definitions};", *rest])
     return [
         json.dumps(selection),
@@ -171,9 +173,9 @@ def request(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], us
     ]
 
 
-def names(link: BoundedConnection, schemas: Collection[str]) -> Names:
+def live_names(link: BoundedConnection, schemas: Collection[str]) -> Names:
     """All schema names, and the names of the objects in `schemas`."""
-    found = link.execute(query("backup/names"), {"schemas": list(schemas)})
+    found = link.execute(query("backup/tables/names"), {"schemas": list(schemas)})
     return Names(
         {name for (name,) in link.execute("SELECT nspname FROM pg_namespace")},
         {(kind, schema, name, tuple(map(Argument._make, types))) for kind, schema, name, types in found},

@@ -1,0 +1,1 @@
+"""`haop restore --table` and `--schema`. Begin with `restore.py`."""
