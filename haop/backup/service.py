@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Self
 
@@ -109,17 +109,6 @@ class BackupService:
             HaopError: the script failed.
             Refused: the service has an older haop's script, which lacks that command.
         """
-        with suppress(_OlderScript):
-            return self._run(arguments)
-        self._update_script()
-        return self._run(arguments)
-
-    def _update_script(self) -> None:
-        """This reaches only a service that runs its script from `stack/`."""
-        if not self.cluster.project.spec.hosts:
-            render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
-
-    def _run(self, arguments: Sequence[str]) -> str:
         with concise_errors():
             if self.read_only:
                 return b"".join(self.run_isolated(arguments, lambda _: None)).decode(errors="replace")
@@ -139,8 +128,8 @@ class BackupService:
         """
         arguments = ("state", *(["alone"] if nowait else []))
         found = repository.parse(self.run(*arguments).splitlines())
-        if found.format != repository.FORMAT:
-            self._update_script()
+        if found.format != repository.FORMAT and not self.cluster.project.spec.hosts:  # it runs from `stack/`
+            render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
             found = repository.parse(self.run(*arguments).splitlines())
         if found.format != repository.FORMAT:
             raise _OlderScript

@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from haop.backup.choice import Scan, Target, choose, route, wal_run
+from haop.backup.commit import Commit, Histories
 from haop.backup.feature import assess
 from haop.backup.repository import Lineage, Repository, active_lineages, likely_production, parse, parse_health
 from haop.cluster import Cluster
@@ -117,6 +118,37 @@ def test_target_time_selects_the_timeline_that_was_current_then(hour, timeline, 
     )
     chosen = restore_route(found, at(hour))
     assert (chosen.history.timeline, chosen.backups[0].id) == (timeline, backup)
+
+
+def restored_once():
+    """At hour 11 a restore went back into segment 3, and its timeline has reached segment 6."""
+    return repository(*restored_at(11, 3, 2, (1, Lsn(3 * SIZE + 80))), *segments(3, range(3, 7)))
+
+
+@pytest.mark.parametrize(
+    ("lsn", "timeline", "spelling", "history"),
+    [
+        ("0/3000028", 1, "0/3000028", 3), ("0/3000050", 1, "0/3000050@1", 2), ("0/3000050", 3, "0/3000050@3", 3),
+        ("0/4000028", 1, "0/4000028@1", 2), ("0/6000028", 2, "0/6000028@2", 2), ("0/8000028", 2, "0/8000028", 2),
+    ],
+)  # fmt: skip
+def test_spelling_of_a_commit_leads_to_its_history(lsn, timeline, spelling, history):
+    found = restored_once()
+    assert str(Histories(found).commit(Lsn.parse(lsn), timeline)) == spelling
+    assert restore_route(found, Target(before=Commit.parse(spelling))).history.timeline == history
+
+
+@pytest.mark.parametrize("commit", ["0/6000028", "0/6000028@1", "0/6000028@9"])
+def test_missing_or_wrong_timeline_is_refused_with_the_choices(commit):
+    with pytest.raises(Refused) as refused:
+        restore_route(restored_once(), Target(before=Commit.parse(commit)))
+    assert "--before 0/6000028@3 (the current history) or --before 0/6000028@2 (undone by" in refused.value.hint
+
+
+@pytest.mark.parametrize(("commit", "first"), [("0/7000028", LAST), ("0/7000100", "20261221T190000Z")])
+def test_commit_during_a_backup_needs_an_older_backup(commit, first):
+    found = repository(*backup(7, 2, end=0x100))
+    assert restore_route(found, Target(before=Commit.parse(commit))).backups[0].id == first
 
 
 @pytest.mark.parametrize(
