@@ -6,13 +6,16 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from haop.backup import commands as backup
 from haop.backup.choice import Target
+from haop.backup.commit import Commit
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
+from haop.model.lsn import Lsn
 from haop.model.settings import ARCHIVE
 from haop.postgres import replication
 from haop.postgres.connection import connected
@@ -100,6 +103,19 @@ def current_lsn(cluster: Cluster) -> str:
     (row,) = support.sql(cluster, support.primary_of(cluster), "SELECT pg_current_wal_insert_lsn()::text")
     support.sql(cluster, support.primary_of(cluster), "SELECT pg_logical_emit_message(false, 'test', '')")
     return str(row[0])
+
+
+def record_of(cluster: Cluster, statement: str, kind: str = "COMMIT", text: str = "") -> Commit:
+    """Run a statement, and return the position of its last record of that kind, according to pg_walinspect."""
+    query = partial(support.sql, cluster, support.primary_of(cluster), database="postgres")
+    query("CREATE EXTENSION IF NOT EXISTS pg_walinspect SCHEMA public")
+    ((start, segment),) = query("SELECT lsn::text, pg_walfile_name(lsn) FROM pg_current_wal_flush_lsn() AS lsn")
+    query(statement, database="shop")
+    ((last,),) = query(
+        f"SELECT max(start_lsn)::text FROM public.pg_get_wal_records_info('{start}', pg_current_wal_flush_lsn()) "
+        f"WHERE record_type = '{kind}' AND description ~ '{text}'"
+    )
+    return Commit(Lsn.parse(last), int(segment[:8], 16))
 
 
 def await_archived(cluster: Cluster) -> None:

@@ -29,6 +29,7 @@ from tests.backup.support import (
     archived,
     await_archived,
     cleaned_up,
+    record_of,
     repository,
     restored_rows,
     rows,
@@ -242,6 +243,20 @@ def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
         files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
         assert [path for path in files if KEY.encode() in path.read_bytes()] == []
         assert not (copy.project.state / "fetched").exists()
+
+
+def test_offsite_store_restores_the_state_before_a_commit(shop, haop):
+    where, place = ("-C", str(shop.project.root)), shop.project.root.with_name(f"before-{os.getpid()}")
+    start_offsite(haop, shop)
+    first, last = (str(record_of(shop, f"DELETE FROM ledger WHERE id > {kept}").lsn) for kept in (5, 0))
+    await_archived(shop)
+    sync_offsite(shop)
+    lose_all_disks(haop, shop)
+    done = haop(*where, "copy", str(place), "--offsite", "--before", last, f"--first-port={support.free_ports(2)}")
+    with cleaned_up(place) as copy:
+        assert (done.code, rows(copy)) == (0, {*range(1, 6)}), done
+    done = haop(*where, "up", "--from-backup", "--before", first, "--yes")
+    assert rows(Cluster.of(shop.project)) == {*range(1, 11)}, done
 
 
 def test_emptied_offsite_store_is_refilled_at_the_next_start(shop, store, haop):
