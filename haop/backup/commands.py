@@ -51,10 +51,15 @@ def former_histories(cluster: Cluster, found: Repository) -> Sequence[Lineage]:
     """What upgrades have set aside in that repository. Works also while the cluster is down or lost."""
     if not found.former:
         return ()
-    services = BackupService.all_of(cluster, running=False)
-    service = _longest(cluster)[0] if len(services) > 1 else services[0]
+    service = fullest_service(cluster)
     with started(cluster, service.name):
         return service.former_lineages(found)
+
+
+def fullest_service(cluster: Cluster) -> BackupService:
+    """The service of the repository that covers the longest time; it may be stopped."""
+    services = BackupService.all_of(cluster, running=False)
+    return _longest(cluster)[0] if len(services) > 1 else services[0]
 
 
 def _longest(cluster: Cluster) -> tuple[BackupService, Repository]:

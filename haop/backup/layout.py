@@ -20,6 +20,7 @@ _ENTRIES = {
     "backups": _Entry.HISTORY | _Entry.EARLY,  # base backups, each with its ID.info
     "abandoned": _Entry.HISTORY | _Entry.EARLY,  # WAL that is not in the current history
     "received": _Entry.HISTORY,  # copies of partial segments, to compare with the complete ones
+    "names": _Entry.HISTORY,  # of databases and tables (names.sh)
     "points": _Entry.HISTORY | _Entry.EARLY,  # restore points
     "undone": _Entry.HISTORY | _Entry.EARLY,  # periods that a restore has taken back
     "damaged": _Entry.HISTORY,  # the names of damaged segments

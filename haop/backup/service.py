@@ -114,6 +114,11 @@ class BackupService:
                 return b"".join(self.run_isolated(arguments, lambda _: None)).decode(errors="replace")
             return self.cluster.runtime.run_script(self.service, *self.subrepository, *arguments)
 
+    def stream(self, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
+        """Run the script, and pass its output on as it arrives."""
+        with concise_errors():
+            self.cluster.runtime.stream_script(self.service, (*self.subrepository, *arguments), receive)
+
     def run_isolated(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:

@@ -340,7 +340,12 @@ class Containers:
             )
 
     def execute(
-        self, service: str, *argv: str, user: str = "postgres", variables: Mapping[str, str] | None = None
+        self,
+        service: str,
+        *argv: str,
+        user: str = "postgres",
+        variables: Mapping[str, str] | None = None,
+        receive: Callable[[bytes], None] | None = None,
     ) -> str:
         """Run a program in a running container; returns its output. It runs as the files' owner: links are harmless.
 
@@ -348,7 +353,7 @@ class Containers:
             HaopError: the program failed.
         """
         with translate_errors(f"run {argv[0]} in {service}"):
-            done = run_inside(self.client, self.id(service), argv, user=user, variables=variables)
+            done = run_inside(self.client, self.id(service), argv, user=user, variables=variables, receive=receive)
         if done.code:
             output = f"{done.out}\n{done.err}".strip()
             raise HaopError(f"{argv[0]} in {service} failed with exit code {done.code}: {output}", output=output)

@@ -254,6 +254,7 @@ def run_inside(
     user: str = "",
     variables: Mapping[str, str] | None = None,
     seconds: int | None = None,
+    receive: Callable[[bytes], None] | None = None,
 ) -> ExecResult:
     """Run a program in a container and wait for it.
 
@@ -267,6 +268,7 @@ def run_inside(
         user: the user who runs it; "" for the container's own user.
         variables: additions to its environment.
         seconds: how long it may print nothing; None: the client's timeout.
+        receive: gets its stdout as it arrives, which is then not in the result.
 
     Raises:
         APIError, RequestException: Docker refuses the request.
@@ -274,13 +276,16 @@ def run_inside(
     """
     exec_id = client.exec_create(container, list(argv), user=user, environment=dict(variables or {}))["Id"]
     address = f"{client.base_url}/v{client.api_version}/exec/{exec_id}/start"
-    output: dict[int, bytes] = {1: b"", 2: b""}
+    output = {1: bytearray(), 2: bytearray()}
     timeout = seconds or client.timeout
     with client.post(address, json={}, stream=True, timeout=timeout) as answer:
         answer.raise_for_status()
         try:
             for stream, chunk in chunks(answer):
-                output[stream] += chunk
+                if receive and stream == 1:
+                    receive(chunk)
+                else:
+                    output[stream] += chunk
         except ReadTimeoutError:
             raise DeadlineExceeded(f"{argv[0]} in a container did not finish within {timeout} s") from None
     # Docker may send the last output a moment before it knows the exit code.

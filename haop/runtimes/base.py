@@ -132,6 +132,9 @@ class Runtime(Protocol):
             HaopError: the script failed; includes its last lines.
         """
 
+    def stream_script(self, service: Service, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
+        """Like `run_script`, but `receive` gets the output as it arrives. Its exception ends the script."""
+
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:

@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
@@ -97,7 +97,7 @@ def stream(
     run_as: RunAs | None = None,
     environment: Mapping[str, str] | None = None,
     cwd: Path | None = None,
-) -> Iterator[bytes]:
+) -> Generator[bytes, None, None]:
     """Run a program without a time limit, and stream its stdout; `report` receives each line of stderr.
 
     Its stdin is closed when this process exits, so that the program can detect that.

@@ -40,8 +40,10 @@ prune() {
         echo "$id"
     done
     prune_wal
+    oldest=$(printf '%s\n' "$fates" | awk '$2 == "window" { id = $1 } END { print id }')
+    names_before "$oldest" | while read -r file; do rm -f "$file"; done
     if [ -f "$repository/points" ]; then
-        awk -v since="$(list_backups | awk -v oldest="$(printf '%s\n' "$fates" | awk '$2 == "window" { id = $1 } END { print id }')" '$1 == oldest { print $7 }')" \
+        awk -v since="$(list_backups | awk -v oldest="$oldest" '$1 == oldest { print $7 }')" \
             '$2 >= since + 0' "$repository/points" | write_file "$repository/points" || true
     fi
     if [ -f "$repository/offsite.removed" ]; then tail -n 20000 "$repository/offsite.removed" | write_file "$repository/offsite.removed" || true; fi

@@ -9,6 +9,7 @@ print_readme() {
   backups/ID.left   with this mark or ID.unusable, a backup does not lead to the present
   wal/              the write-ahead log (WAL), most of it compressed
   abandoned/        WAL that is not in the current history: what a restore has taken back, or a failover has lost
+  names/            the names of the tables, which WAL lacks, for `haop backup changes`; no restore needs them
   former/NUMBER/    what an upgrade to another major version has set aside: a folder like this one, with its own README.txt
 
 Run these commands as the user who is to run the server, in an empty folder, with PostgreSQL's programs in PATH. Before, set R

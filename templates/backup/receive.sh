@@ -170,6 +170,7 @@ tend() {  # every ten seconds
     if [ -z "$(find "$repository/slots" -mmin -5 2>/dev/null)" ]; then
         if renew_slots; then touch "$repository/slots"; fi
     fi
+    record_names_if_due "$written"
     run_schedule
 }
 

@@ -144,7 +144,7 @@ require_backup() { if [ ! -d "$backups/$1" ]; then refuse "there is no backup $1
 keep() { find_backup "$1" && : >"$backups/$1.keep"; }
 unkeep() { find_backup "$1" && rm -f "$backups/$1.keep"; }
 drilled() { echo "$1" | write_file "$repository/drilled"; }  # the last backup that a drill has restored is not pruned
-point() { append "$repository/points" "$2 $(now) $1 $3"; }
+point() { append "$repository/points" "$2 $(now) $1 $3" && names record; }
 undone() { append "$repository/undone" "$1 $(now) $2"; }
 damaged() { if [ "$#" -gt 0 ]; then printf '%s\n' "$@" | write_file "$repository/damaged"; else rm -f "$repository/damaged"; fi; }
 

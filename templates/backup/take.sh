@@ -15,6 +15,7 @@ take() {  # prints the new backup's line of list_backups
         list_backups | grep "^$(newest_restorable) "
         return
     fi
+    record_names || true
     rm -rf "$backups"/.[0-9]*
     id=$(timestamp_ago 0)
     if [ -e "$backups/$id" ]; then  # two in one second

@@ -1,1 +1,9 @@
-"""`haop backup changes`: finds the transactions in the archived WAL that may have been mistakes."""
+"""`haop backup changes`: finds the transactions in the archived WAL that may have been mistakes.
+
+WAL has neither statements nor names. It has the position (ctid) of each row that a transaction changes, also in the
+system catalogues, and the backup service records which table has its row at which position (`names.py`).
+
+Begin with `listing.py`, which chooses the WAL. `reading.py` reads it, `effects.py` interprets each transaction's
+changes of the catalogues, and `catalogue.py` follows their rows. A later list can identify a row, so `classify.py`
+names the changes only after all is read.
+"""

@@ -66,3 +66,4 @@ class Listing:
     changes: Iterator[Change]  # the oldest first; a busy table has millions, so they are not kept in memory
     unread: Sequence[Unread]
     unknown_names: Sequence[str]  # the tables and the database of the query that no list of names has
+    closed_databases: Sequence[str] = ()  # their tables have no names: the monitoring role may not connect

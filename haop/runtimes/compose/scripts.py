@@ -20,12 +20,16 @@ _VOLUME, _SHARED = "/srv/node", "/srv/cluster"  # in the container of a job
 _WITH_PID_FILE = 'echo "$$" >"$0"; code=0; sh "$@" || code=$?; rm -f "$0"; exit "$code"'
 
 
-def run_script(containers: "Containers", service: Service, *arguments: str) -> str:
+def run_script(
+    containers: "Containers", service: Service, *arguments: str, receive: Callable[[bytes], None] | None = None
+) -> str:
     """Run the script in the service's container. `docker exec` outlives its client, so haop kills it on an error."""
     pid_file, user = f"/dev/shm/{uuid4()}", service.user or "postgres"  # noqa: S108 - only the service's processes are there
     try:
         script = f"/etc/haop/{service.script}"
-        return containers.execute(service.name, "sh", "-c", _WITH_PID_FILE, pid_file, script, *arguments, user=user)
+        return containers.execute(
+            service.name, "sh", "-c", _WITH_PID_FILE, pid_file, script, *arguments, user=user, receive=receive
+        )
     except BaseException:
         with suppress(HaopError):  # the script has usually ended; its own error follows
             containers.execute(service.name, "sh", "-c", 'kill -- "-$(cat "$0")" && rm "$0"', pid_file, user=user)

@@ -235,6 +235,9 @@ class HostsRuntime(Runtime):
     def run_script(self, service: Service, *arguments: str) -> str:
         return scripts.run_script(self._stack(service.name).containers, service, *arguments)
 
+    def stream_script(self, service: Service, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
+        scripts.run_script(self._stack(service.name).containers, service, *arguments, receive=receive)
+
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:

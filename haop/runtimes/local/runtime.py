@@ -9,7 +9,7 @@ import shutil
 import signal
 import threading
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path, PurePosixPath
@@ -210,6 +210,13 @@ class LocalRuntime(Runtime):
             (*argv, *arguments), run_as=self.run_as, environment=environment, cwd=Path("/"), timeout=_SCRIPT_SECONDS
         )
         return done.stdout
+
+    def stream_script(self, service: Service, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
+        argv, environment = self._program(service)
+        chunks = stream((*argv, *arguments), lambda _: None, run_as=self.run_as, environment=environment, cwd=Path("/"))
+        with closing(chunks):
+            for chunk in chunks:
+                receive(chunk)
 
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None

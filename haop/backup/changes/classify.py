@@ -1,0 +1,168 @@
+"""Names the changes of WAL that was read, and selects those of a query."""
+
+import heapq
+import math
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from datetime import datetime
+from functools import cache
+from typing import NamedTuple
+
+from haop.backup.changes.model import FEW_ROWS, MANY_ROWS, Change, Kind, Query, TableName
+from haop.backup.changes.names import SHARED, Catalogue, Entry
+from haop.backup.changes.own import is_own
+from haop.backup.changes.reading import Reading
+from haop.backup.changes.tables import UNKNOWN, ChangedTables
+from haop.backup.commit import Commit
+from haop.model.lsn import Lsn
+
+# For a commit of the period: its spelling, its timeline, and whether it was undone. For any other None.
+Locate = Callable[[Lsn, datetime], tuple[Commit, int, bool] | None]
+_KINDS = {b"d": Kind.DELETED, b"u": Kind.UPDATED}
+
+
+class _Subject(NamedTuple):
+    database_oid: int
+    database: str | None
+    oid: int | None = None
+    filenode: int | None = None
+    table: TableName | None = None
+    earlier_name: TableName | None = None
+    least_rows: int = MANY_ROWS
+
+
+class Classifier:
+    def __init__(self, reading: Reading, query: Query, locate: Locate) -> None:
+        self._reading, self._query, self._locate = reading, query, locate
+        self._catalogues = reading.catalogues
+        self._turns = sorted({position for each in self._catalogues.values() for position in each.finish()})
+        self._tables = cache(self._find_tables)
+        self._is_asked = cache(self._has_asked_name)
+
+    def changes(self) -> Iterator[Change]:
+        return heapq.merge(self._definitions(), self._rows(), key=lambda change: change.commit.lsn.position)
+
+    def _find_tables(self, database: int) -> ChangedTables:
+        own = (each for each in self._reading.transactions if each.database == database)
+        return ChangedTables(self._catalogues[database], own)
+
+    def _definitions(self) -> Iterator[Change]:
+        for effects in self._reading.transactions:
+            database, position = effects.database, effects.position
+            if not (place := self._locate(Lsn(position), effects.time)):
+                continue
+            if (dropped := effects.dropped_database) and (subject := self._dropped_database(dropped, position)):
+                yield _change(place, effects.time, Kind.DROPPED_DATABASE, subject)
+            for kind, oids in self._tables(database).of(effects):
+                for oid in sorted(oids):
+                    selected = self._selected_ancestry(database, oid, position)
+                    is_topmost = selected and not any(each in oids for each in selected[1:])
+                    if is_topmost and (subject := self._subject(database, oid, position)):
+                        yield _change(place, effects.time, kind, subject)
+
+    def _dropped_database(self, database: int, position: int) -> _Subject | None:
+        """A query for a table also gets the drop of its database."""
+        entries = self._catalogues[database].entries
+        if self._query.tables and entries and not any(self._is_asked(database, oid) for _, oid in entries):
+            return None
+        return self._subject(database, UNKNOWN, position)
+
+    def _rows(self) -> Iterator[Change]:
+        owners: dict[bytes, tuple[int, _Subject | None]] = {}  # by file, until the next turn
+        next_turn = 0.0
+        self._reading.rows.seek(0)
+        for line in self._reading.rows:
+            _, text, time, *counts = line.split()
+            lsn = Lsn.parse(text.decode())
+            if lsn.position >= next_turn:
+                owners.clear()
+                at = bisect_right(self._turns, lsn.position)
+                next_turn = self._turns[at] if at < len(self._turns) else math.inf
+            sums: dict[tuple[_Subject, bytes], int] = defaultdict(int)
+            for each in sorted(counts):
+                file, kind, rows = each.rsplit(b"/", 2)
+                if file not in owners:
+                    database, number = map(int, file.split(b"/"))
+                    owners[file] = self._owner(database, number, lsn.position)
+                oid, subject = owners[file]
+                if subject and self._tables(subject.database_oid).outlives(oid, lsn.position):
+                    sums[subject, kind] += int(rows)
+            for (subject, kind), total in sums.items():
+                if total >= subject.least_rows:
+                    moment = datetime.fromisoformat(time.decode())
+                    if place := self._locate(lsn, moment):
+                        yield _change(place, moment, _KINDS[kind], subject, total)
+
+    def _owner(self, database: int, file: int, position: int) -> tuple[int, _Subject | None]:
+        """The table of a file, and the table that its rows are counted for."""
+        self._tables(database)  # its drops identify tables
+        catalogue = self._catalogues[database]
+        row = catalogue.relation_of(file)
+        oid = row.oid or UNKNOWN
+        is_table = catalogue.is_table(oid) if oid else row.is_table
+        if database == SHARED or is_table is False:
+            return oid, None
+        selected = self._selected_ancestry(database, oid, position)
+        return oid, self._subject(database, selected[-1], position, file) if selected else None
+
+    def _selected_ancestry(self, database: int, oid: int, position: int) -> Sequence[int]:
+        """A table and the partitioned tables above it, up to the topmost that the query asks for."""
+        catalogue = self._catalogues[database]
+        ancestry = catalogue.ancestry(oid, position) or [UNKNOWN]
+        if self._query.tables and (Catalogue.CLASS, oid) in catalogue.entries:
+            while ancestry and not self._is_asked(database, ancestry[-1]):
+                ancestry.pop()
+        return ancestry
+
+    def _has_asked_name(self, database: int, oid: int) -> bool:
+        entries = self._catalogues[database].entries
+        return any(
+            (schema.name, table.name) in self._query.tables
+            for _, table in entries.get((Catalogue.CLASS, oid), ())
+            for _, schema in entries.get((Catalogue.NAMESPACE, table.schema), ())
+        )
+
+    def _subject(self, database: int, oid: int, position: int, file: int | None = None) -> _Subject | None:
+        """None for haop's own work, and for another database than that of the query."""
+        catalogue, shared = self._catalogues[database], self._catalogues[SHARED]
+        names = {entry.name for _, entry in shared.entries.get((Catalogue.DATABASE, database), ())}
+        if self._query.database and names and self._query.database not in names:
+            return None
+        home = shared.named(Catalogue.DATABASE, database, position)
+        database_name = home.name if home else None
+        table = _table_name(catalogue.named, oid, position)
+        earlier = None if table else _table_name(catalogue.last_listed, oid, position)
+        if is_own(database_name, table[0] if table else None):
+            return None
+        least, listed = MANY_ROWS, catalogue.last_listed(Catalogue.CLASS, oid, position)
+        if self._query.tables and self._is_asked(database, oid):
+            least = 1
+        elif listed and listed.size:
+            least = max(FEW_ROWS, listed.size // 2)
+        return _Subject(database, database_name, oid or None, None if oid else file, table, earlier, least)
+
+
+def _table_name(look_up: Callable[[int, int, int], Entry | None], oid: int, position: int) -> TableName | None:
+    table = look_up(Catalogue.CLASS, oid, position)
+    schema = table and look_up(Catalogue.NAMESPACE, table.schema, position)
+    return (schema.name, table.name) if table and schema else None
+
+
+def _change(
+    place: tuple[Commit, int, bool], time: datetime, kind: Kind, subject: _Subject, rows: int | None = None
+) -> Change:
+    return Change(
+        commit=place[0],
+        timeline=place[1],
+        undone=place[2],
+        time=time,
+        kind=kind,
+        database=subject.database,
+        database_oid=subject.database_oid,
+        table=subject.table,
+        earlier_name=subject.earlier_name,
+        oid=subject.oid,
+        filenode=subject.filenode,
+        rows=rows,
+    )

@@ -1,0 +1,247 @@
+"""Interprets the records that one committed transaction has written in the catalogues of a database. Pure.
+
+CREATE TABLE       creates a file, and inserts into pg_type and pg_class; a temporary table has no file in the WAL
+DROP TABLE         deletes from pg_type, from pg_attribute, and then from pg_class
+TRUNCATE           creates a file, and updates pg_class
+REINDEX            does the same, and fills the file; so does the restart of a sequence
+VACUUM FULL        creates a table, updates both rows of pg_class to swap the files, and drops the new table
+ADD COLUMN         inserts into pg_attribute, and updates pg_class right afterwards
+ALTER COLUMN       updates pg_attribute; so do DROP COLUMN and RENAME COLUMN
+ATTACH, DETACH     update pg_attribute, next to a change of pg_inherits
+RENAME, SET SCHEMA update an indexed column of pg_class, which is never a HOT update, and then pg_type
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import NamedTuple
+
+from haop.backup.changes.catalogue import DatabaseCatalogue, Row
+from haop.backup.changes.names import FIRST_USER_OID, Catalogue
+
+
+class Record(NamedTuple):
+    """A line `record` of `templates/backup/changes.awk`."""
+
+    order: int
+    xid: int
+    database: int
+    action: str
+    number: int  # an OID for "lock" and "drop-database", else a filenode
+    catalogue: int = 0
+    old: str = "-"
+    new: str = "-"
+
+
+@dataclass(slots=True, kw_only=True)
+class Effects:
+    """The changes of existing relations, whose rows may be identified only later."""
+
+    database: int
+    position: int
+    time: datetime
+    removed_files: Collection[int]
+    locked: list[int] = field(default_factory=list)  # exclusively, in that order
+    deleted: list[Row] = field(default_factory=list)
+    emptied: dict[int, Row] = field(default_factory=dict)  # by the new file
+    rewritten: list[Row] = field(default_factory=list)
+    widened: list[Row] = field(default_factory=list)  # they have a new column
+    columns: list[tuple[Row, Row | None]] = field(default_factory=list)  # each with the table last rewritten before it
+    dropped_tables: int = 0  # counted by their types, without those that the WAL has created
+    created_tables: int = 0
+    dropped_database: int | None = None
+    is_unexplained: bool = False  # files were removed, but the file of pg_class is unknown
+
+
+class Interpreter:
+    """Fills `effects`, and updates the catalogue."""
+
+    def __init__(self, catalogue: DatabaseCatalogue, effects: Effects) -> None:
+        self._catalogue, self._effects = catalogue, effects
+        self._previous = Record(0, 0, 0, "", 0)
+        self._new_file: int | None = None
+        self._has_new_type = False
+        self._unmatched_locks: set[int] = set()  # the row of such a relation has not been seen yet
+        self._created: dict[Row, int | None] = {}  # each with the only unmatched lock at that time
+        self._last_table: Row | None = None  # the last created one
+        self._last_update: Row | None = None
+        self._updated: dict[Row, Row | None] = {}  # each with the row that was updated just before
+        self._maybe_renamed: Row | None = None
+        self._toast_at = -1  # the index of the record that would give the last emptied table's TOAST table its file
+        self._deleted_columns: list[Row] = []
+        self._updated_columns: list[Row] = []
+        self._follows_inheritance = self._moves_partition = False
+        self._deleted_types = 0
+
+    def run(self, records: Sequence[Record]) -> bool:
+        """Returns whether the transaction may have changed a table."""
+        effects = self._effects
+        for index, record in enumerate(records):
+            if record.catalogue != Catalogue.ATTRIBUTE:
+                self._end_columns(at_inheritance=record.catalogue == Catalogue.INHERITS)
+            if not record.catalogue:
+                self._storage(record)
+            elif record.catalogue == Catalogue.CLASS:
+                self._relation(record, index)
+            elif record.catalogue in {Catalogue.TYPE, Catalogue.REWRITE}:
+                self._type_or_rule(record)
+            elif record.catalogue in {Catalogue.ATTRIBUTE, Catalogue.NAMESPACE, Catalogue.DATABASE}:
+                self._other_row(record)
+            self._previous = record
+        self._end_columns(at_inheritance=False)
+        if self._moves_partition:
+            for row in self._updated:
+                self._catalogue.doubt(Catalogue.INHERITS, effects.position, row, effects.locked)
+        catalogues = {record.catalogue for record in records}
+        if Catalogue.DATABASE not in catalogues:  # ALTER DATABASE SET TABLESPACE also removes a folder
+            effects.dropped_database = None
+        if effects.removed_files and effects.locked and effects.locked[0] < FIRST_USER_OID:
+            self._rewrite_catalogue(records)
+            return False
+        effects.is_unexplained = bool(effects.removed_files and effects.locked) and Catalogue.CLASS not in catalogues
+        effects.dropped_tables += self._deleted_types // 2  # a table has a row type and an array type
+        return self._keep_existing()
+
+    def _rewrite_catalogue(self, records: Sequence[Record]) -> None:
+        effects = self._effects
+        self._catalogue.rewrite(effects.locked[0], effects.position, effects.removed_files)
+        for file in (*effects.removed_files, *(each.number for each in records if each.action == "create")):
+            self._catalogue.files[file] = Row(effects.locked[0])
+
+    def _keep_existing(self) -> bool:
+        """An application may create millions of temporary tables, so nothing of them is kept."""
+        effects = self._effects
+
+        def existed(row: Row | None) -> bool:
+            return row is None or not (row.has_no_file or row in self._created)
+
+        effects.deleted = [*filter(existed, effects.deleted)]
+        effects.widened = [*filter(existed, effects.widened)]
+        effects.emptied = {file: row for file, row in effects.emptied.items() if existed(row)}
+        has_other_locks = len(effects.locked) > len(self._created)
+        effects.columns = [
+            (column, rewritten)
+            for column, rewritten in effects.columns
+            if existed(column.table) and (column.oid or has_other_locks)
+        ]
+        changes = effects.deleted or effects.widened or effects.emptied or effects.columns
+        return bool(changes or effects.dropped_database or effects.is_unexplained)
+
+    def _storage(self, record: Record) -> None:
+        effects, number = self._effects, record.number
+        if record.action == "lock":
+            effects.locked.append(number)
+            self._unmatched_locks.add(number)
+            if self._catalogue.is_table(number):
+                self._catalogue.last_use[number] = effects.position
+        elif record.action == "create":
+            self._new_file, self._has_new_type = number, False
+        elif record.action == "fill":
+            self._new_file = None
+            if row := effects.emptied.pop(number, None):
+                row.is_table = False
+        elif record.action == "drop-database":
+            effects.dropped_database = number
+
+    def _follow(self, record: Record) -> Row:
+        if record.action == "insert":
+            row = Row(created=self._effects.position)
+        else:
+            row = self._catalogue.delete(record.number, record.old, record.xid)
+        if record.action != "delete":
+            self._catalogue.insert(record.number, record.new, record.xid, row)
+        return row
+
+    def _relation(self, record: Record, index: int) -> None:
+        row = self._follow(record)
+        if record.action == "insert":
+            self._create(row)
+        elif record.action == "delete":
+            self._drop(row)
+        else:
+            self._update(row, index)
+        self._unmatched_locks.discard(row.oid or 0)
+        self._maybe_renamed = row if record.action == "update" else None
+        self._new_file, self._has_new_type = None, False
+
+    def _create(self, row: Row) -> None:
+        row.is_table = self._has_new_type
+        if self._new_file:
+            self._identify(row, self._new_file)
+            self._catalogue.files[self._new_file] = row
+        if row.is_table:
+            self._last_table = row
+            self._effects.created_tables += 1
+        self._created[row] = self._only_lock()
+
+    def _only_lock(self) -> int | None:
+        return next(iter(self._unmatched_locks)) if len(self._unmatched_locks) == 1 else None
+
+    def _identify(self, row: Row, oid: int | None) -> None:
+        if oid and not row.oid:
+            row.oid = oid
+            self._catalogue.relations.setdefault(oid, row)
+            self._unmatched_locks.discard(oid)
+
+    def _update(self, row: Row, index: int) -> None:
+        self._updated[row], self._last_update = self._last_update, row
+        if self._new_file and self._previous.action == "create":
+            self._identify(row, self._only_lock())
+            self._effects.emptied[self._new_file] = self._catalogue.files[self._new_file] = row
+            if row.is_table is None:
+                row.is_table = index != self._toast_at
+            self._toast_at = index + 3  # after a lock and a file
+        elif (self._previous.catalogue, self._previous.action) == (Catalogue.ATTRIBUTE, "insert"):
+            if not row.has_no_file:
+                self._identify(row, self._only_lock())
+            self._effects.widened.append(row)
+
+    def _drop(self, row: Row) -> None:
+        effects = self._effects
+        effects.deleted.append(row)
+        while self._deleted_columns:
+            self._deleted_columns.pop().table = row
+        if row.created and row.is_table:
+            effects.dropped_tables -= 1
+        if row in self._created and row.is_table:
+            effects.created_tables -= 1
+            if row.oid and row.oid not in effects.removed_files and (other := self._updated.get(row)):
+                self._identify(other, self._created[row])
+                self._catalogue.files[row.oid] = other
+                effects.rewritten.append(other)
+            row.is_table = False
+
+    def _type_or_rule(self, record: Record) -> None:
+        effects = self._effects
+        match record.catalogue, record.action:
+            case Catalogue.TYPE, "insert":
+                self._has_new_type = True
+            case Catalogue.TYPE, "delete":
+                self._deleted_types += 1
+            case Catalogue.TYPE, _ if self._maybe_renamed:
+                self._catalogue.doubt(Catalogue.CLASS, effects.position, self._maybe_renamed, effects.locked)
+                self._maybe_renamed = None
+            case Catalogue.REWRITE, "insert" if self._last_table:  # a view, or a materialized one
+                self._last_table.is_table = False
+            case Catalogue.REWRITE, "delete":
+                effects.dropped_tables -= 1
+
+    def _other_row(self, record: Record) -> None:
+        row = self._follow(record)
+        if record.catalogue != Catalogue.ATTRIBUTE:
+            if record.action == "update":
+                self._catalogue.doubt(record.catalogue, self._effects.position, row, None)
+        elif record.action == "delete":
+            self._deleted_columns.append(row)
+        elif record.action != "insert":
+            self._updated_columns.append(row)
+
+    def _end_columns(self, *, at_inheritance: bool) -> None:
+        """Ends a series of records of pg_attribute."""
+        if self._updated_columns and (at_inheritance or self._follows_inheritance):
+            self._moves_partition = True
+        elif self._updated_columns:
+            rewritten = self._effects.rewritten[-1] if self._effects.rewritten else None
+            self._effects.columns += [(column, rewritten) for column in self._updated_columns]
+        self._updated_columns.clear()
+        self._follows_inheritance = at_inheritance

@@ -1,0 +1,115 @@
+"""The lists of names that `templates/backup/names.sh` keeps in the repository."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import NamedTuple
+
+from haop.backup.config import archives
+from haop.backup.service import BackupService
+from haop.cluster import Cluster
+from haop.errors import HaopError
+from haop.model.lsn import Lsn
+
+
+class Catalogue(IntEnum):
+    """The system catalogues whose WAL is read, by their fixed OIDs."""
+
+    TYPE = 1247
+    ATTRIBUTE = 1249
+    CLASS = 1259
+    DATABASE = 1262
+    DEPEND = 2608
+    INHERITS = 2611
+    NAMESPACE = 2615
+    REWRITE = 2618
+
+
+SHARED = 0  # the database of pg_database
+FIRST_USER_OID = 16384
+
+_CATALOGUES = {
+    "database": Catalogue.DATABASE,
+    "schema": Catalogue.NAMESPACE,
+    "relation": Catalogue.CLASS,
+    "columns": Catalogue.ATTRIBUTE,
+}
+
+Key = tuple[Catalogue, int, int]  # with the database and the OID
+
+
+class Entry(NamedTuple):
+    """A database, a schema, a relation, or the columns of a table."""
+
+    catalogue: Catalogue
+    database: int
+    oid: int
+    catalogue_file: int
+    versions: Sequence[tuple[str, int]]  # ctid and xmin of its rows there
+    name: str = ""
+    kind: str = ""  # relkind; of a database "open", "unused", or "closed" to the monitoring role
+    schema: int = 0
+    file: int = 0
+    parent: int = 0  # of a partition
+    size: int = 0  # the estimated rows of a small table, rounded up; 0: unknown, or large
+
+
+@dataclass(slots=True)
+class NameList:
+    """A whole list, or its differences from the one before."""
+
+    timeline: int
+    position: int  # all that it shows was committed before
+    is_whole: bool
+    checked: int  # it was still true at this position
+    removed: list[Key] = field(default_factory=list)
+    entries: list[Entry] = field(default_factory=list)
+
+
+def record(cluster: Cluster) -> None:
+    """Record the names at once, so that a table that lives only for seconds has one."""
+    if archives(cluster.project.spec.sidecars):
+        with suppress(HaopError):  # the listing then shows a number
+            for service in BackupService.all_of(cluster):
+                service.run("names", "record")
+
+
+def parse(lines: Iterable[str]) -> list[NameList]:
+    """Parse the output of `backup.sh names print`. Damaged lines are ignored, because the files are untrusted."""
+    lists: list[NameList] = []
+    for line in lines:
+        with suppress(ValueError, LookupError, TypeError):
+            match line.split():
+                case ["+", *words]:
+                    lists[-1].entries.append(_parse_entry(words))
+                case ["-", kind, database, oid]:
+                    lists[-1].removed.append((_CATALOGUES[kind], int(database), int(oid)))
+                case ["list", timeline, lsn, kind]:
+                    position = Lsn.parse(lsn).position
+                    lists.append(NameList(int(timeline), position, kind == "whole", checked=position))
+                case ["checked", timeline, listed, lsn]:
+                    last = lists[-1]
+                    if (last.timeline, last.position) == (int(timeline), Lsn.parse(listed).position):
+                        last.checked = Lsn.parse(lsn).position
+    return sorted(lists, key=lambda each: (each.timeline, each.position))  # the files' order is that of a clock
+
+
+def _parse_entry(words: Sequence[str]) -> Entry:
+    catalogue, (database, oid, file), rest = _CATALOGUES[words[0]], map(int, words[1:4]), words[4:]
+    if catalogue is Catalogue.ATTRIBUTE:
+        return Entry(catalogue, database, oid, file, [*zip(rest[::2], map(int, rest[1::2]), strict=True)])
+    name, kind = bytes.fromhex(rest[2]).decode(errors="replace"), "".join(rest[3:4])
+    return Entry(catalogue, database, oid, file, [(rest[0], int(rest[1]))], name, kind, *map(int, rest[4:]))
+
+
+def merged(lists: Iterable[NameList]) -> list[Entry]:
+    """The entries that are true after the last of these lists."""
+    entries: dict[Key, Entry] = {}
+    for each in lists:
+        if each.is_whole:
+            entries.clear()
+        for key in each.removed:
+            entries.pop(key, None)
+        entries.update((entry[:3], entry) for entry in each.entries)
+    return [*entries.values()]

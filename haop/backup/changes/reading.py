@@ -1,0 +1,124 @@
+"""Reads consecutive WAL through `backup.sh changes`, whose output `templates/backup/changes.awk` describes."""
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from datetime import datetime
+from itertools import count
+from typing import IO
+
+from haop.backup.changes.catalogue import DatabaseCatalogue
+from haop.backup.changes.effects import Effects, Interpreter, Record
+from haop.backup.changes.names import SHARED, Catalogue, Key, NameList
+from haop.backup.choice import WalRun
+from haop.backup.service import BackupService
+from haop.errors import HaopError
+from haop.model.lsn import Lsn
+
+
+class _Enough(Exception):
+    """Ends the script early."""
+
+
+class Reading:
+    """The catalogues' history and the transactions of that WAL."""
+
+    def __init__(self, wal: WalRun, lists: Sequence[NameList], rows: IO[bytes], until: datetime | None) -> None:
+        """`rows` is an empty file for the lines `rows`: they grow with the WAL."""
+        self.wal, self.rows = wal, rows
+        self.catalogues: dict[int, DatabaseCatalogue] = defaultdict(DatabaseCatalogue)
+        self.transactions: list[Effects] = []
+        self.first_commit: datetime | None = None
+        self.last_commit: datetime | None = None
+        self.end = wal.start
+        self.damaged: str | None = None
+        self.is_finished = False  # the end of the WAL, or of the period, was reached
+        self._lists, self._until = deque(lists), until
+        self._last_list: NameList | None = None
+        self._schemas: set[Key] = set()  # of that list: a database without any could not be read
+        self._past_until: int | None = None
+        self._open: dict[str, list[Record]] = defaultdict(list)
+        self._order = count()
+        self._rest = b""
+
+    def run(self, service: BackupService, settings: Sequence[str], advance: Callable[[Lsn], None]) -> None:
+        """Raises `HaopError` if the script fails."""
+
+        def receive(chunk: bytes) -> None:
+            before = self.end
+            *lines, self._rest = (self._rest + chunk).split(b"\n")
+            for line in lines:
+                if line.startswith(b"rows "):
+                    self.rows.write(line + b"\n")
+                else:
+                    self._parse(line.decode(errors="replace"))
+            if self.end != before:
+                advance(self.end)
+
+        with suppress(_Enough):
+            service.stream(("changes", str(self.wal.start), ",".join(self.wal.runs), *settings), receive)
+        if not self.is_finished:
+            raise HaopError(f"reading the WAL has stopped at {self.end}", hint="check it: haop backup verify")
+
+    def _parse(self, line: str) -> None:
+        match line.split():
+            case ["record", xid, database, action, number, *row]:
+                catalogue, old, new = row or ("0", "-", "-")
+                self._open[xid].append(
+                    Record(next(self._order), int(xid), int(database), action, int(number), int(catalogue), old, new)
+                )
+            case ["commit", lsn, time, *rest]:
+                at = rest.index("/")
+                self._commit(Lsn.parse(lsn), datetime.fromisoformat(time), rest[:at], {*map(int, rest[at + 1 :])})
+            case ["abort", *xids]:
+                for xid in xids:
+                    self._open.pop(xid, None)
+            case ["first", time]:
+                self.first_commit = datetime.fromisoformat(time)
+            case ["read", time, lsn]:
+                self._advance(time, lsn)
+                self._stop_after_period()
+            case ["end", time, lsn, *damaged]:
+                self._advance(time, lsn)
+                self.damaged, self.is_finished = "".join(damaged) or None, True
+
+    def _advance(self, time: str, lsn: str) -> None:
+        self.last_commit = None if time == "-" else datetime.fromisoformat(time)
+        self.end = Lsn.parse(lsn)
+        self.learn_lists(self.end.position)
+
+    def _stop_after_period(self) -> None:
+        """The first list after the period may still name its tables."""
+        if not (self._until and self.last_commit and self.last_commit > self._until):
+            return
+        self._past_until = self._past_until or self.end.position
+        last = self._last_list
+        if not self._lists or (last and max(last.position, last.checked) >= self._past_until):
+            self.is_finished = True
+            raise _Enough
+
+    def _commit(self, lsn: Lsn, time: datetime, xids: Sequence[str], removed_files: set[int]) -> None:
+        if self.wal.limit and lsn >= self.wal.limit:
+            return
+        self.learn_lists(lsn.position)
+        by_database: dict[int, list[Record]] = defaultdict(list)
+        for record in sorted(record for xid in xids for record in self._open.pop(xid, ())):
+            by_database[record.database].append(record)
+        for database, records in by_database.items():
+            effects = Effects(database=database, position=lsn.position, time=time, removed_files=removed_files)
+            if Interpreter(self.catalogues[database], effects).run(records):
+                self.transactions.append(effects)
+
+    def learn_lists(self, position: float) -> None:
+        """Use the lists up to a position, before which all commits were read."""
+        while self._lists and self._lists[0].position <= position:
+            names = self._last_list = self._lists.popleft()
+            if names.is_whole:
+                self._schemas.clear()
+            self._schemas.difference_update(names.removed)
+            for entry in names.entries:
+                self.catalogues[entry.database].learn(entry, names.position)
+                if entry.catalogue is Catalogue.NAMESPACE:
+                    self._schemas.add(entry[:3])
+            for database in {SHARED, *(database for _, database, _ in self._schemas)}:
+                self.catalogues[database].listed += [names.position, max(names.position, names.checked)]

@@ -1,0 +1,74 @@
+"""Decides where reading begins, and with which names and settings."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from haop.backup.changes import names
+from haop.backup.changes.catalogue import precedes
+from haop.backup.changes.model import FEW_ROWS, Query
+from haop.backup.changes.names import SHARED, Catalogue, NameList
+from haop.backup.choice import WalRun
+from haop.backup.repository import History
+from haop.backup.service import BackupService
+from haop.model.lsn import Lsn
+
+
+def lists_from(lists: Sequence[NameList], history: History, lowest: int, position: int) -> tuple[int, list[NameList]]:
+    """The last position from `lowest` to `position` at which all names are known, and the lists from there on."""
+    own = []
+    for each in lists:
+        if history.has(each.timeline, Lsn(each.position)):
+            end = history.end_of(each.timeline)
+            own.append(replace(each, checked=min(each.checked, end.position)) if end else each)
+    index = sum(each.position <= position for each in own)
+    if index and own[index - 1].checked >= lowest:
+        index -= 1
+        position = min(position, own[index].checked)
+    if index == len(own):
+        return position, []
+    whole = names.merged(own[: index + 1])
+    first = replace(own[index], position=max(position, own[index].position), is_whole=True, entries=whole)
+    return position, [first, *own[index + 1 :]]
+
+
+def with_open_transactions(service: BackupService, wal: WalRun, position: int, size: int) -> WalRun:
+    """The WAL from where the oldest transaction began that was open at a position: a DELETE may have run for hours."""
+    last, back = position // size, 2
+    while True:
+        part = tuple(each for each in wal.segments if last - back <= each[1] <= last)
+        if back == 2 and part[0] == wal.segments[0]:
+            return wal
+        printed = service.run("running", str(Lsn(part[0][1] * size)), *replace(wal, segments=part).runs)
+        records = [(Lsn.parse(lsn), int(new), int(oldest)) for lsn, new, oldest in map(str.split, printed.splitlines())]
+        records = [each for each in records if each[0].position <= position]
+        for lsn, new, _ in reversed(records):
+            if not precedes(records[-1][2], new):
+                return starting_at(wal, lsn, size)
+        if part[0] == wal.segments[0]:
+            return wal
+        back *= 4
+
+
+def starting_at(wal: WalRun, start: Lsn, size: int) -> WalRun:
+    return replace(wal, start=start, segments=tuple(each for each in wal.segments if each[1] >= start.position // size))
+
+
+def settings(query: Query, lists: Sequence[NameList]) -> Iterator[str]:
+    """The input of `changes.awk` that precedes the WAL."""
+    catalogues = {each.value for each in Catalogue}
+    yield from (f"catalogue {oid}" for oid in catalogues)
+    relations = [entry for each in lists for entry in each.entries if entry.catalogue is Catalogue.CLASS]
+    yield from {
+        f"file {SHARED if each.oid == Catalogue.DATABASE else each.database}/{each.file} {each.oid}"
+        for each in relations
+        if each.oid in catalogues
+    }
+    if not query.tables:
+        yield f"least {FEW_ROWS}"
+        return
+    asked = {name for _, name in query.tables}
+    tables = {(each.database, each.oid) for each in relations if each.name in asked}
+    while more := {(each.database, each.oid) for each in relations if (each.database, each.parent) in tables} - tables:
+        tables |= more
+    files = tables | {(each.database, each.file) for each in relations if (each.database, each.oid) in tables}
+    yield from (f"least {FEW_ROWS}", "watch new", *(f"watch {database}/{file}" for database, file in files))

@@ -1,0 +1,116 @@
+"""Decides which tables a transaction has dropped, truncated or altered, after all rows are identified. Pure.
+
+Rows stay unidentified before the first list of names, and between a VACUUM FULL of the catalogues and the next list.
+There the transaction's locks and removed files tell the tables.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+
+from haop.backup.changes.catalogue import DatabaseCatalogue, Row
+from haop.backup.changes.effects import Effects
+from haop.backup.changes.model import Kind
+from haop.backup.changes.names import Catalogue
+
+UNKNOWN = 0  # in place of an OID
+
+
+class ChangedTables:
+    """Of one database."""
+
+    def __init__(self, catalogue: DatabaseCatalogue, transactions: Iterable[Effects]) -> None:
+        self._catalogue = catalogue
+        self._partitions: dict[int, set[int]] = defaultdict(set)
+        for entries in catalogue.entries.values():
+            for _, entry in entries:
+                self._partitions[entry.parent].add(entry.oid)
+        # First all drops: only they show that a relation from before the first list was a table.
+        self._dropped = {each.position: self._find_dropped(each) for each in transactions}
+        self._dropped_at = {oid: position for position, oids in self._dropped.items() for oid in oids}
+
+    def outlives(self, oid: int, position: int) -> bool:
+        """Whether a table exists both before and after that commit."""
+        created = self._catalogue.relations.get(oid, Row()).created
+        return (created or 0) < position < self._dropped_at.get(oid, position + 1)
+
+    def of(self, effects: Effects) -> Iterator[tuple[Kind, Collection[int]]]:
+        yield Kind.DROPPED, self._dropped[effects.position]
+        for kind, oids in (Kind.TRUNCATED, self._truncated(effects)), (Kind.COLUMNS_CHANGED, self._altered(effects)):
+            yield kind, {oid for oid in oids if self.outlives(oid, effects.position)}
+
+    def _tables(self, rows: Iterable[Row]) -> set[int]:
+        return {row.oid for row in rows if row.oid and self._catalogue.is_table(row.oid)}
+
+    def _lost_file(self, effects: Effects) -> set[int]:
+        """The tables whose file was removed, without an identified row that explains it."""
+        explained = self._tables([*effects.deleted, *effects.emptied.values(), *effects.rewritten])
+        owners = self._tables(map(self._catalogue.relation_of, effects.removed_files))
+        return owners.intersection(effects.locked) - explained
+
+    def _find_dropped(self, effects: Effects) -> set[int]:
+        catalogue, position = self._catalogue, effects.position
+        dropped = self._tables(effects.deleted)
+        if all(row.oid and catalogue.is_table(row.oid) is not None for row in effects.deleted):
+            return dropped
+        missing = effects.dropped_tables - len(self._tables(row for row in effects.deleted if not row.created))
+        if missing <= 0:
+            return dropped
+        gone = self._lost_file(effects)
+        if catalogue.is_listed_after(position):  # a partitioned table has no file, but that list would show it
+            parents = (oid for oid in effects.locked if oid in self._partitions and catalogue.is_table(oid))
+            gone |= {oid for oid in parents if not catalogue.is_followed(Catalogue.CLASS, oid, position)}
+        gone = {oid for oid in gone - dropped if catalogue.last_use.get(oid, 0) <= position}
+        if effects.removed_files and not catalogue.is_listed_before(position):
+            # Tables are locked before their indexes, and the two OIDs after that of a table belong to its types.
+            locked = {*effects.locked}
+            likely = [
+                oid for oid in effects.locked if catalogue.is_table(oid) is None and not locked & {oid + 1, oid + 2}
+            ]
+            for oid in likely[: max(missing - len(gone), 0)]:
+                catalogue.relations[oid] = Row(oid, is_table=True)
+                gone.add(oid)
+        return dropped | gone
+
+    def _truncated(self, effects: Effects) -> set[int]:
+        tables = self._tables(effects.emptied.values())
+        if any(not row.oid and row.is_table for row in effects.emptied.values()):
+            is_certain = all(row.oid for row in effects.rewritten)
+            tables |= (self._lost_file(effects) if is_certain else set()) or {UNKNOWN}
+        for oid in reversed(effects.locked):  # a partitioned table is locked before its partitions
+            partitions = {
+                each
+                for each in self._partitions.get(oid, ())
+                if self.outlives(each, effects.position) and oid in self._catalogue.ancestry(each, effects.position)
+            }
+            if partitions and partitions <= tables:
+                tables.add(oid)
+        return tables
+
+    def _altered(self, effects: Effects) -> set[int]:
+        catalogue, position = self._catalogue, effects.position
+        locked = {oid for oid in effects.locked if self._may_be_table(oid) and self.outlives(oid, position)}
+        tables = {row.oid for row in effects.widened}
+        has_unknown = any(not row.oid for row in effects.widened) and not self._identifies(Catalogue.CLASS, position)
+        for column, rewritten in effects.columns:
+            oid = column.oid or (column.table.oid if column.table else None)
+            # Any rewrite of a table ends with updates of the columns that were added with a default.
+            if rewritten and oid in {None, rewritten.oid}:
+                continue
+            tables.add(oid)
+            if oid or effects.created_tables or (column.table and column.table.has_no_file):
+                continue
+            if column.table not in effects.deleted:
+                has_unknown |= bool(column.table) or not self._identifies(Catalogue.ATTRIBUTE, position)
+        found = locked.intersection(tables)
+        if not has_unknown or not locked - found:
+            return found
+        families = {catalogue.ancestry(oid, position)[-1] for oid in locked}
+        return locked if len(families) == 1 else found or {UNKNOWN}
+
+    def _identifies(self, catalogue: Catalogue, position: int) -> bool:
+        """Whether a row that no list has identified is certainly not one of a table."""
+        return self._catalogue.is_listed_after(position, catalogue)
+
+    def _may_be_table(self, oid: int) -> bool:
+        known = self._catalogue.is_table(oid)
+        return not self._catalogue.listed if known is None else known

@@ -1,0 +1,161 @@
+# Reduces the output of pg_waldump. It keeps only open transactions in memory. A FILE is DATABASE/FILENODE.
+#
+# Other input:  least COUNT        print the rows of transactions with at least so many
+#               watch FILE         and of all that change this file; "new" stands for the files that the WAL creates
+#               catalogue OID      print the records of this system catalogue
+#               file FILE OID      it has this file since a VACUUM FULL
+#               read LSN           the WAL up to here was read
+#               end LSN [SEGMENT]  the end of the valid WAL, and the damaged segment
+#
+# Output:       record XID DATABASE ACTION NUMBER [CATALOGUE OLD-CTID NEW-CTID]
+#               commit LSN TIME XID... / FILENODE...   of a transaction with such records, with the files that it removes
+#               abort XID...
+#               rows LSN TIME FILE/d|u/COUNT...        deleted and updated by a committed transaction
+#               first TIME                             of the first commit
+#               read TIME ..., end TIME ...            as in the input, with the time of the last commit so far
+
+function number_after(label, text) {
+    match(text, label ":? [0-9]+")
+    text = substr(text, RSTART, RLENGTH)
+    sub(/.* /, "", text)
+    return text
+}
+
+function file_of(text) {
+    text = substr(text, index(text, "/") + 1, 24)
+    return substr(text, 1, index(text " ", " ") - 1)
+}
+
+function record(file, action, more,  part) {
+    split(file, part, "/")
+    print "record", xid, part[1], action, part[2], more
+    previous[xid] = more
+}
+
+function catalogue_of(file,  number) {
+    if (file in rewritten) return rewritten[file]
+    number = substr(file, index(file, "/") + 1)
+    return (number in catalogues) ? number : ""
+}
+
+function catalogue_record(file, oid,  block, old, new, action) {
+    # The rows of pg_depend only separate other records.
+    if (oid == 2608) { if (previous[xid] != "2608 - -") record(file, "insert", "2608 - -"); return }
+    if (desc ~ /^MULTI/) { record(file, "insert", oid " - -"); return }
+    block = number_after("blk", desc)
+    old = new = "(" block "," number_after("off", desc) ")"
+    action = desc ~ /^I/ ? "insert" : desc ~ /^D/ ? "delete" : desc ~ /^H/ ? "hot-update" : "update"
+    if (action ~ /update/) {
+        new = "(" block "," number_after("new.off", desc) ")"
+        if (desc ~ /#1: rel [^ ]+ blk/) old = "(" number_after("#1: rel [^ ]+ blk", desc) substr(old, index(old, ","))
+    }
+    record(file, action, oid " " old " " new)
+}
+
+function heap_record(  file, key) {
+    file = file_of(substr(desc, index(desc, "#0: rel ")))
+    if (!(file in catalogue)) catalogue[file] = catalogue_of(file)
+    if (catalogue[file] != "") { catalogue_record(file, catalogue[file]); return }
+    if (desc ~ /^[IM]/) return
+    key = file "/u"
+    if (desc ~ /^D/) {
+        if (desc ~ /flags:? 0x.[89A-F]/) return  # ON CONFLICT takes its own row back
+        if (desc !~ /flags:? 0x[13579BDF]/) key = file "/d"  # else the row moves to another partition
+    }
+    if (!counts[xid, key]++) keys[xid] = keys[xid] " " key
+    weight[xid] += (file in watched) ? least : 1
+}
+
+function list_after(label,  at, text) {
+    if (!(at = index(desc, label))) return ""
+    text = substr(desc, at + length(label)) ";"
+    return substr(text, 1, index(text, ";") - 1)
+}
+
+function time_of(text) {
+    if (!match(text, /[0-9]+-[0-9]+-[0-9]+ [0-9:.]+/)) return "-"
+    return substr(text, RSTART, 10) "T" substr(text, RSTART + 11, RLENGTH - 11) "Z"
+}
+
+function position_and_time(  lsn) {
+    lsn = substr($0, index($0, "lsn: ") + 5, 18)
+    return substr(lsn, 1, index(lsn, ",") - 1) " " time_of(desc)
+}
+
+# A commit names its released savepoints. One that was rolled back has an abort record of its own.
+function end_transaction(committed,  count, at, each, total, recorded, left, key, text) {
+    if (desc ~ /^[A-Z]+_PREPARED/) xid = number_after("PREPARED", desc)
+    count = split(xid list_after("; subxacts:"), xids, " ")
+    for (at = 1; at <= count; at++) {
+        each = xids[at]
+        if (each in weight) { total += weight[each]; delete weight[each] }
+        if (each in previous) { recorded = recorded " " each; delete previous[each]; delete created[each]; delete locked[each] }
+    }
+    for (at = 1; total && at <= count; at++) {
+        each = xids[at]
+        for (left = split(keys[each], own, " "); left; left--) {
+            if (committed && total >= least) sums[own[left]] += counts[each, own[left]]
+            delete counts[each, own[left]]
+        }
+        delete keys[each]
+    }
+    if (!committed) { if (recorded != "") print "abort" recorded; return }
+    if (last_commit == "") print "first", time_of(desc)
+    last_commit = desc
+    if (recorded != "") {
+        text = list_after("; rels:")
+        gsub(/[^ ]*\//, "", text)
+        print "commit", position_and_time() recorded, "/" text
+    }
+    if (total >= least) {
+        text = ""
+        for (key in sums) text = text " " key "/" sums[key]
+        split("", sums)
+        print "rows", position_and_time() text
+    }
+}
+
+function other_record(  file, word) {
+    split(desc, word, " ")
+    if (/^rmgr: Standby/ && word[1] == "LOCK") {
+        record(word[5] "/" word[7], "lock")
+        if (word[7] in catalogues) locked[xid] = word[7]
+    } else if (/^rmgr: Storage/ && word[1] == "CREATE" && word[2] !~ /_(fsm|vm)$/) {
+        file = word[2]
+        sub(/^global/, "0", file)
+        match(file, /[0-9]+\/[0-9]+(_init)?$/)
+        file = substr(file, RSTART)
+        sub(/_init/, "", file)
+        record(file, "create")
+        created[xid] = file
+        if ("new" in watched) watched[file]
+        if (xid in locked) { rewritten[file] = locked[xid]; delete locked[xid] }
+    } else if (/^rmgr: Database/ && word[1] == "DROP") {
+        record("0/" file_of(word[3]), "drop-database")
+    } else if ((word[1] == "FPI" || word[1] == "LOG") && (xid in created)) {
+        if (index(desc, "/" created[xid] " ")) { record(created[xid], "fill"); delete created[xid] }
+    }
+}
+
+/^rmgr: / {
+    at = index($0, ", lsn: ")
+    desc = substr($0, index($0, "desc: ") + 6)
+    if (substr($0, at - 10, 10) != padded) {
+        plain = padded = substr($0, at - 10, 10)
+        sub(/^ +/, "", plain)
+    }
+    xid = plain
+    if (/^rmgr: Heap/) { if (desc ~ /^(HOT_UPDATE|UPDATE|INSERT|DELETE|MULTI_INSERT)/) heap_record() }
+    else if (/^rmgr: Transaction/) { if (desc ~ /^(COMMIT|ABORT)/) end_transaction(desc ~ /^C/) }
+    else if (xid != "0") other_record()
+    begun = 1
+    next
+}
+/^read [0-9A-F]+\/[0-9A-F]+$/ { print "read", time_of(last_commit), $2; fflush() }
+$1 == "end" { ending = $2 " " $3 }
+begun { next }  # the name of a restore point or of a prepared transaction can have several lines
+$1 == "least" { least = $2 + 0 }
+$1 == "watch" { watched[$2] }
+$1 == "catalogue" { catalogues[$2] }
+$1 == "file" { rewritten[$2] = $3 }
+END { if (ending != "") print "end", time_of(last_commit), ending }

@@ -1,0 +1,38 @@
+# --- The WAL for `haop backup changes`: pg_waldump's lines, reduced to the few that haop/backup/changes/ reads.
+
+# Prints the records that list the running transactions: LSN, the next transaction ID, and the oldest running one.
+running() {  # LSN, runs as for scan
+    begin=$1
+    shift
+    begin_reading "$@"
+    read_segments running_records 3>&1 |
+        sed -n 's|.* lsn: \([0-9A-F/]*\),.* RUNNING_XACTS nextXid \([0-9]*\) .* oldestRunningXid \([0-9]*\).*|\1 \2 \3|p'
+}
+
+running_records() {
+    dump_from "${end:-$from}" --rmgr Standby >&3 || true
+    echo - -
+}
+
+# The arguments and the output are described in changes.awk.
+changes() {  # LSN, runs as for scan but with commas, a line of changes.awk's input for each further argument
+    begin=$1
+    begin_reading "$(echo "$2" | tr , '\n')"
+    shift 2
+    renice -n 10 -p "$$" >/dev/null 2>&1 || true
+    if [ -z "$image" ]; then  # the input closes when the caller has read enough; in a container it sends a signal
+        exec 6<&0
+        { cat <&6; kill 0; } >/dev/null 2>&1 &
+    fi
+    {
+        printf '%s\n' "$@"
+        read_segments changing_records 3>&1
+        echo "end ${end:-$begin} $damaged"
+    } | awk "$changes_program"
+}
+
+changing_records() {
+    echo "read ${end:-$from}" >&3
+    dump_from "${end:-$from}" -r Heap -r Heap2 -r Transaction -r Standby -r Storage -r Database -r XLOG -r Sequence >&3 || true
+    echo - -
+}
