@@ -25,14 +25,15 @@ from tests.backup.support import (
     with_repository,
     write,
 )
-from tests.conftest import both_majors
+from tests.conftest import MAJORS, require
 from tests.support import Quiet
 
 PARAMETERS = {"max_prepared_transactions": "5", "autovacuum": "off"}
 
 
-@pytest.fixture(scope="module")
-def shared(runtime, major):
+@pytest.fixture(scope="module", params=MAJORS, ids="pg{}".format)
+def shared(runtime, request):
+    major = require(request.param, runtime)
     with support.folder() as folder:
         made = support.make_project(folder / "shop", runtime=runtime, postgres=major, parameters=PARAMETERS)
         with support.running(
@@ -93,7 +94,6 @@ def test_position_without_a_commit_is_refused(shared, haop):
     assert 31 in rows(shared)
 
 
-@both_majors
 @pytest.mark.parametrize(("owner", "row"), [("postgres", 40), ("tenant", 45)])
 def test_database_that_was_dropped_among_other_commits_is_whole(shared, owner, row):
     """The record that marks a database of postgres as invalid has no transaction ID."""
