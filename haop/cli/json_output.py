@@ -2,11 +2,18 @@
 
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import islice, takewhile
 from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class Encoded:
+    """A list at the top of a document that is too long to keep in memory. Each entry is JSON text already."""
+
+    entries: Iterator[str]
 
 
 @dataclass
@@ -22,11 +29,25 @@ def begin(arguments: Sequence[str]) -> None:
     _COMMAND.owes_document = "--json" in takewhile(lambda word: word != "--", arguments)
 
 
-def print_document(document: Any) -> None:
+def print_document(document: Mapping[str, Any]) -> None:
     """Write the command's result to standard output."""
-    text = json.dumps(document, indent=2, default=str) + "\n"
+    long = {key: value for key, value in document.items() if isinstance(value, Encoded)}
+    text = json.dumps({**document, **dict.fromkeys(long, ())}, indent=2, default=str) + "\n"
     _COMMAND.owes_document = False
+    for key, value in long.items():
+        head, opening, text = text.partition(f'\n  "{key}": [')
+        sys.stdout.write(head + opening)
+        _print_entries(value.entries)
     sys.stdout.write(text)
+
+
+def _print_entries(entries: Iterator[str]) -> None:
+    comma = ""
+    while batch := [*islice(entries, 1000)]:
+        sys.stdout.write(f"{comma}\n    " + ",\n    ".join(batch))
+        comma = ","
+    if comma:
+        sys.stdout.write("\n  ")
 
 
 def error_keys(message: str, hint: str | None, exit_code: int) -> dict[str, object]:

@@ -23,7 +23,8 @@ REFUSED = (
     "salvage remove x", "up", "up --from-backup", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
 )  # fmt: skip
 DELETE_NOTHING = {
-    "acknowledge", "backup", "backup keep", "backup list", "backup verify", "check", "copy", "demo", "doctor", "drill",
+    "acknowledge", "backup", "backup changes", "backup keep", "backup list", "backup verify",
+    "check", "copy", "demo", "doctor", "drill",
     "drill alert", "drill follower", "drill heal", "drill history", "drill list", "drill restore", "drill show", "dsn",
     "events", "explain", "export", "export cnpg", "failover", "guard", "guard install", "guard pause", "guard resume",
     "guard run", "guard status", "guard stop", "guard uninstall", "init", "join", "logs", "metrics", "notify",

@@ -92,6 +92,7 @@ CHANGING = {
     "rebuild": (Row("rebuild {standby} --yes"),),
     "backup": (
         Row("backup"),
+        Row("backup changes --table orders --json", ("haop.changes/1",)),  # it records the names of the tables
         Row("backup verify {backup}"),
         Row("backup keep {backup}"),
         Row("backup unkeep {backup}", states=OWN_FOLDER),

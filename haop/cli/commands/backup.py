@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli.commands.changes import changes
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
 from haop.cli.opening import Reads, open_cluster
@@ -22,7 +23,7 @@ IdArgument = Annotated[str, typer.Argument(metavar="BACKUP", help="As haop backu
 app = typer.Typer(
     rich_markup_mode=None,
     help="Take a backup now; list, verify, keep or remove backups. To restore one: haop restore.",
-    epilog="\b\nExamples:\n  haop backup\n  haop backup --full\n  haop backup list\n",
+    epilog="\b\nExamples:\n  haop backup\n  haop backup --full\n  haop backup list\n  haop backup changes\n",
 )
 
 
@@ -78,6 +79,9 @@ def list_backups(
     else:
         repository = commands.contents(cluster)
         show(results.backups(repository, commands.former_histories(cluster, repository)), as_json)
+
+
+app.command()(changes)
 
 
 @app.command()

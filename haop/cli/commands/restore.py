@@ -1,5 +1,6 @@
 """restore, copy: the cluster, a table or a new project from the backups."""
 
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -80,6 +81,9 @@ def restore(
     Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
     the primary are kept beside the new ones until you delete them; the applications connect as before.
 
+    To find the commit for --before: haop backup changes. In a terminal and without --yes, --table needs no target:
+    haop shows the table's last changes, and asks which one was the mistake.
+
     The backup and the WAL are verified first. If the target cannot be reached, haop says what is missing and changes
     nothing.
 
@@ -89,23 +93,31 @@ def restore(
 
     \b
     Examples:
+      haop restore --table public.orders
       haop restore --table public.orders --before 0/7A3F120
       haop restore --table public.orders --to-time "2026-01-31 12:00"
       haop restore --table pages --database wiki --latest
       haop restore --to-name before-migration-42 --dry-run
       haop restore --latest
     """
-    target = parse_target(to_time, to_name, to_lsn, before, latest=latest)
+    has_target = latest or {to_time, to_name, to_lsn, before} != {None}
+    target = None
+    if has_target or not table or yes or not Terminal().can_answer:
+        listing = _listing_command(table or [], database)
+        target = parse_target(to_time, to_name, to_lsn, before, latest=latest, listing=listing)
     partial = bool(table or schema) or database is not None or username is not None
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore")
-    if partial:
-        from haop.backup.tables.selection import parse_selection
-
-        default, _ = cluster.project.spec.database_and_role(None, username)
-        selection = parse_selection(table or [], schema or [], database, default, username)
-        _restore_tables(cluster, target, selection, accept_loss=accept_loss, dry_run=dry_run)
-    else:
+    if target and not partial:
         _restore_cluster(cluster, target, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
+        return
+    from haop.backup.tables.selection import parse_selection
+    from haop.cli.commit_choice import choose
+
+    default, _ = cluster.project.spec.database_and_role(None, username)
+    selection = parse_selection(table or [], schema or [], database, default, username)
+    if not target:
+        target, selection = choose(cluster, selection)
+    _restore_tables(cluster, target, selection, accept_loss=accept_loss, dry_run=dry_run)
 
 
 def copy(
@@ -162,6 +174,15 @@ def copy(
     assessment = start_copy(source, cluster, Terminal())
     show(results.recovered(recovery, err=as_json))
     show(results.copied(cluster, assessment), as_json)
+
+
+def _listing_command(tables: Sequence[str], database: str | None) -> str:
+    words = ["haop", "backup", "changes"]
+    for name in tables:
+        words += ["--table", name]
+    if database:
+        words += ["--database", database]
+    return shlex.join(words)
 
 
 def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool, dry_run: bool, yes: bool) -> None:

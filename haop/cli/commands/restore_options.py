@@ -29,8 +29,16 @@ AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LO
 LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_LINE_HELP)]
 
 
-def parse_target(time: str | None, name: str | None, lsn: str | None, before: str | None, *, latest: bool) -> "Target":
-    """The recovery target of these options.
+def parse_target(
+    time: str | None,
+    name: str | None,
+    lsn: str | None,
+    before: str | None,
+    *,
+    latest: bool,
+    listing: str = "haop backup changes",
+) -> "Target":
+    """The recovery target of these options. `listing` is the command that helps to find one.
 
     Raises:
         Refused: not exactly one was given, or it cannot be read.
@@ -43,6 +51,8 @@ def parse_target(time: str | None, name: str | None, lsn: str | None, before: st
     if len(given) + latest != 1 or "" in given:
         last = "" if len(given) > 1 and not latest else " and --latest"
         hint = f"one of --before, --to-time, --to-name, --to-lsn{last}; what is possible: haop backup list"
+        if not given:
+            hint = f"find the commit of the mistake: {listing}; then give {hint}"
         several = " Several were given." if len(given) + latest > 1 else ""
         raise Refused(f"restore to which moment?{several}", hint=hint)
     try:

@@ -1,0 +1,245 @@
+"""The screen of `haop backup changes`, and the choice of `haop restore --table`, on a listing without servers."""
+
+import json
+import subprocess
+import tracemalloc
+from contextlib import nullcontext, redirect_stdout
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from haop.backup.changes.model import Change, Kind, Listing, Query, Unread
+from haop.backup.commit import Commit
+from haop.backup.identifiers import parse_table_name
+from haop.cli.dialogue import Terminal
+from haop.cli.output import show
+from haop.cli.output.changes import listed
+from haop.model.lsn import Lsn
+from haop.system.clock import SYSTEM_CLOCK
+from tests import support, terminal
+
+pytestmark = pytest.mark.quick
+
+NOW = datetime(2026, 1, 31, 15).astimezone()
+DAY = timedelta(days=1)
+DROP = Change(
+    commit=Commit(Lsn(0x7A3F120)),
+    timeline=1,
+    time=NOW.replace(hour=14, minute=2, second=11).astimezone(UTC),
+    kind=Kind.DROPPED,
+    database="shop",
+    database_oid=16384,
+    table=("public", "orders"),
+    oid=16390,
+)
+DELETE = replace(DROP, commit=Commit(Lsn(0x7B90D48)), kind=Kind.DELETED, table=("public", "customers"), rows=48112)
+
+
+def single_rows(count):
+    return (replace(DROP, commit=Commit(Lsn(0x8000000 + each)), kind=Kind.UPDATED, rows=1) for each in range(count))
+
+
+@pytest.fixture
+def archive(folder, monkeypatch):
+    """Stands in for the WAL, and records the queries and the restores."""
+    support.make_project(folder / "shop")
+    archive = SimpleNamespace(changes=[], unread=[], unknown=[], closed=[], queries=[], restores=[])
+
+    def find(_cluster, query, _progress):
+        archive.queries.append(query)
+        changes = (each for each in archive.changes if each.time >= query.since)
+        return nullcontext(
+            Listing(
+                changes=changes, unread=archive.unread, unknown_names=archive.unknown, closed_databases=archive.closed
+            )
+        )
+
+    def restore(_cluster, target, selection, **_options):
+        archive.restores.append((target.before, selection.database, selection.tables))
+
+    monkeypatch.setattr("haop.backup.changes.listing.find", find)
+    monkeypatch.setattr("haop.backup.tables.restore.destination", lambda *_: None)
+    monkeypatch.setattr("haop.cli.commands.restore._restore_tables", restore)
+    monkeypatch.setattr(type(SYSTEM_CLOCK), "now", lambda _: NOW)
+    return archive
+
+
+@pytest.fixture
+def changes(haop, archive):
+    return partial(haop, "-C", "shop", "backup", "changes")
+
+
+@pytest.fixture
+def choose(haop, archive, monkeypatch):
+    monkeypatch.setattr(Terminal, "can_answer", True)
+    return partial(haop, "-C", "shop", "restore", "--table", "orders")
+
+
+def test_screen_ends_with_the_command_for_the_last_large_change(archive, changes):
+    archive.changes = [DROP, DELETE, *single_rows(1)]
+    assert changes().out.splitlines() == [
+        " Commit      Time       Database  What",
+        " 0/7A3F120   14:02:11   shop      dropped public.orders",
+        " 0/7B90D48   14:02:11   shop      deleted 48,112 rows of public.customers",
+        " 0/8000000   14:02:11   shop      updated 1 row of public.orders",
+        "",
+        "to get the data from before a commit, in a new schema:",
+        "  haop restore --table public.customers --before 0/7B90D48",
+    ]
+
+
+def test_each_day_has_its_date(archive, changes):
+    archive.changes = [replace(DROP, time=DROP.time - DAY), DELETE]
+    assert changes("--since", "yesterday").out.splitlines()[1:5:2] == ["2026-01-30", "2026-01-31"]
+
+
+@pytest.mark.parametrize(
+    ("options", "since"),
+    [
+        ((), NOW - DAY),
+        (("--since", "today"), NOW.replace(hour=0)),
+        (("--since", "2h"), NOW.replace(hour=13)),
+        (("--until", "3 days ago"), NOW - 4 * DAY),
+    ],
+)
+def test_period(archive, changes, options, since):
+    assert changes(*options).code == 0
+    assert archive.queries[0].since == since
+
+
+def test_bad_input_is_refused_before_any_wal_is_read(archive, changes):
+    for options, message in (
+        (("--since", ""), "--since: expected a moment"),
+        (("--since", "2030-01-01"), "in the future"),
+        (("--since", "1h", "--until", "2h"), "later than --until"),
+        (("--database", ""), "is no name"),
+        *((("--table", name), "is no name") for name in ("", "a.b.c", r'U&"\x"', r'U&"\0000"', r'U&"\+FFFFFF"')),
+    ):
+        done = changes(*options)
+        assert (done.code, message in done.err) == (2, True), done
+    assert archive.queries == []
+
+
+@pytest.mark.parametrize("name", ['It\'s $a."b"', "[red]注文", "a\n\x1b[2J\\\u202e", "-x"])
+def test_next_command_restores_all_tables_of_the_commit_with_odd_names(archive, changes, haop, name):
+    commit = Commit(DROP.commit.lsn, 2)
+    tables = [(name, name), ("public", "orders")]
+    archive.changes = [replace(DROP, commit=commit, database=name, table=each) for each in tables]
+    lines = changes().out.split("\n")[:-1]
+    assert [line.isprintable() for line in lines] == [True] * 6
+    assert parse_table_name(lines[1].partition(" dropped ")[2]) == tables[0]
+    words = subprocess.check_output(("bash", "-c", f"printf '%s\\0' {lines[-1]}"), text=True).split("\0")
+    assert haop("-C", "shop", *words[1:-1]).code == 0
+    assert archive.restores == [(commit, name, tables)]
+
+
+@pytest.mark.parametrize(
+    ("values", "text"),
+    [
+        ({"kind": Kind.DROPPED_DATABASE}, "dropped database shop"),
+        ({"earlier_name": ("app", "old")}, "dropped table OID 16390 (earlier app.old)"),
+        ({"oid": None, "filenode": 7, "database": None}, "OID 16384  dropped table in file 7"),
+    ],
+)
+def test_change_without_a_table_name_leads_to_a_copy(archive, changes, values, text):
+    archive.changes = [replace(DROP, table=None, **values)]
+    out = changes().out
+    assert text in out
+    assert ("a number stands for" in out) == ("kind" not in values)
+    assert out.endswith("  haop copy ../before-7a3f120 --before 0/7A3F120\n")
+
+
+@pytest.mark.parametrize(("is_before_archive", "code"), [(True, 0), (False, 3)])
+def test_unread_period_is_named(archive, changes, is_before_archive, code):
+    archive.unread = [Unread(NOW - DAY, NOW, "the reason", is_before_archive)]
+    text, document = changes(), changes("--json")
+    assert (text.code, document.code) == (code, code)
+    assert "not read: 2026-01-30 15:00:00" in text.out + text.err
+    assert [each["reason"] for each in json.loads(document.out)["unread"]] == ["the reason"]
+
+
+def test_empty_listing_explains_many_rows(changes):
+    out = changes().out
+    assert "1,000 in one transaction" in out
+    assert "haop backup changes --table NAME" in out
+
+
+def test_unknown_name_is_refused_unless_a_change_may_be_its(archive, changes):
+    archive.unknown = ["public.odrers"]
+    assert changes("--table", "odrers").code == 2
+    archive.changes = [replace(DROP, table=None)]
+    done = changes("--table", "odrers")
+    assert (done.code, "no record of public.odrers" in done.err, "OID 16390" in done.out) == (0, True, True)
+
+
+def test_closed_database_is_named_with_its_grant(archive, changes):
+    archive.closed = ["user"]
+    assert 'GRANT CONNECT ON DATABASE "user" TO "' in changes().err
+
+
+def test_json_has_every_change(archive, changes):
+    odd = replace(DROP, commit=Commit(DROP.commit.lsn, 1), table=('a"', "b\n"), undone=True)
+    archive.changes = [odd, *single_rows(2500)]
+    document = json.loads(changes("--json").out)
+    assert (document["schema"], len(document["changes"])) == ("haop.changes/1", 2501)
+    assert document["changes"][0] == {
+        "commit": "0/7A3F120@1", "lsn": "0/7A3F120", "timeline": 1, "time": DROP.time.isoformat(), "kind": "dropped",
+        "database": "shop", "database_oid": 16384, "schema": 'a"', "table": "b\n", "earlier_name": None, "oid": 16390,
+        "filenode": None, "rows": None, "undone": True,
+    }  # fmt: skip
+
+
+def print_listing(changes, *, as_json=False):
+    show(listed(Query(since=NOW), Listing(changes=iter(changes), unread=(), unknown_names=()), "shop"), as_json)
+
+
+def test_long_line_fits_80_columns():
+    with terminal.stream() as screen, redirect_stdout(screen):
+        print_listing([replace(DELETE, table=("public", "long" * 15), undone=True)])
+    assert "undone" in screen.getvalue()
+    terminal.assert_fits(screen.getvalue())
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_memory_does_not_grow_with_the_changes(tmp_path, as_json):
+    peaks = []
+    for count in (2000, 8000):
+        with (tmp_path / "out").open("w") as file, redirect_stdout(file):
+            tracemalloc.start()
+            print_listing(single_rows(count), as_json=as_json)
+            peaks.append(tracemalloc.get_traced_memory()[1])
+            tracemalloc.stop()
+    assert peaks[1] < 1.3 * peaks[0]
+
+
+def test_single_rows_do_not_push_a_mistake_out_of_the_choice(archive, choose):
+    archive.changes = [DROP, replace(DELETE, table=DROP.table, rows=7), *single_rows(500)]
+    done = choose(answer="99\n2\n")
+    assert "  1  0/7A3F120   14:02:11   shop      dropped public.orders" in done.err
+    assert "of 502; to see all: haop backup changes --table public.orders --since 2026-01-30" in done.err
+    assert archive.restores == [(DELETE.commit, "shop", [DROP.table])]
+
+
+@pytest.mark.parametrize(("later", "answer"), [(0, "0/7A3F120\n"), (1, "earlier\nearlier\n1\n")])
+def test_choice_looks_further_back_and_takes_the_former_name(archive, choose, later, answer):
+    archive.changes = [replace(DELETE, commit=DROP.commit, time=NOW - 20 * DAY), *single_rows(later)]
+    assert choose(answer=answer).code == 0
+    assert archive.restores == [(DROP.commit, "shop", [DELETE.table])]
+
+
+@pytest.mark.parametrize(("found", "answer", "code"), [([DROP], "\n", 2), ([DROP], "", 1), ([], "1\n", 2)])
+def test_nothing_is_restored_without_a_choice(archive, choose, found, answer, code):
+    archive.changes = found
+    assert (choose(answer=answer).code, archive.restores) == (code, [])
+
+
+@pytest.mark.parametrize(("is_terminal", "options"), [(False, ()), (True, ("--yes",))])
+def test_script_without_a_target_is_led_to_the_listing(archive, choose, monkeypatch, is_terminal, options):
+    monkeypatch.setattr(Terminal, "can_answer", is_terminal)
+    done = choose(*options, answer="1\n")
+    assert (done.code, archive.queries) == (2, [])
+    assert "restore to which moment?" in done.err
+    assert "haop backup changes --table orders" in done.err
