@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from haop.backup.changes import names
 from haop.cluster import Cluster, access
 from haop.drills import feature, history, preflight, queries, workload
 from haop.drills.catalogue.base import Drill
@@ -176,6 +177,8 @@ class DrillRun:
                 runtime.endpoint(self.ledger.old_primary), self.cluster.accounts.admin, spec.database, spec.owner
             )
             engine.await_replay(made, held=True)  # clients read from every standby
+            # `haop backup changes` leaves these tables out by name. After the fault, the backup service may be down.
+            names.record(self.cluster)
         yield
         self.read_back()
 

@@ -11,6 +11,7 @@ from haop.backup.commit import Commit
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.model.lsn import Lsn
+from haop.project import applied
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
@@ -169,8 +170,9 @@ def test_commit_that_a_restore_has_undone(shared, haop):
 
 
 def test_older_script_is_refused_until_up(shared, haop):
-    script = shared.project.state / "applied/stack/.current/backup.sh"
-    script.write_text(script.read_text().replace("| records |", "|"))
+    files = applied.of_folder(shared.project.stack)
+    older = {**files, "backup.sh": files["backup.sh"].replace(b"| records |", b"|")}
+    applied.publish(shared.project.state / "applied/stack", older)
     arguments = ("restore", "--dry-run", "--before", insert(shared, 80))
     done = run(haop, shared, *arguments)
     assert (done.code, "script of an older haop" in done.err, "haop up" in done.err) == (2, True, True), done
