@@ -1,0 +1,201 @@
+"""The listing of changes with missing names, damaged WAL, a restore, and a cluster that is down."""
+
+import gzip
+import shutil
+
+import pytest
+
+from haop.backup.changes import listing, names
+from haop.backup.changes.model import Query
+from haop.system.waiting import wait_until
+from tests import support
+from tests.backup.support import (
+    archived,
+    await_compressed,
+    decompressed,
+    repository,
+    switch_wal,
+    take_backup,
+    time_between_commits,
+)
+from tests.support import Quiet
+
+
+@pytest.fixture(scope="module")
+def shared(runtime):
+    with archived(runtime, more="times = []\naccept_same_disk = true") as cluster:
+        take_backup(cluster)
+        yield cluster
+
+
+def run(cluster, *statements, database="shop"):
+    primary = support.primary_of(cluster)
+    return [support.sql(cluster, primary, each, database=database) for each in statements][-1]
+
+
+def create(cluster, name, rows=2000, database="shop"):
+    """Returns the table's OID."""
+    return run(
+        cluster,
+        f"CREATE TABLE public.{name} (id serial PRIMARY KEY, note text)",
+        f"INSERT INTO public.{name} SELECT generate_series(1, {rows})",
+        f"ANALYZE public.{name}",
+        f"SELECT 'public.{name}'::regclass::oid",
+        database=database,
+    )[0][0]
+
+
+def find(cluster, since, **query):
+    with listing.find(cluster, Query(since=since, **query), Quiet()) as found:
+        return [*found.changes], found
+
+
+def summary(changes):
+    return [(each.kind, each.table[1] if each.table else each.oid, each.rows) for each in changes]
+
+
+def test_the_service_records_names_by_itself(shared):
+    since, last_list = time_between_commits(), repository(shared) / "names/list"
+    create(shared, "unasked")
+    state = last_list.with_name("state")
+    state.write_text(f"{state.read_text().rsplit(' ', 1)[0]} 0\n")  # the pause grows with this machine's load
+    wait_until(lambda: b"unasked".hex() in last_list.read_text(), deadline=60, waiting_for="the name")
+    run(shared, "DROP TABLE public.unasked")
+
+    assert summary(find(shared, since)[0]) == [("dropped", "unasked", None)]
+
+
+@pytest.mark.parametrize("loss", ["missing", "damaged"])
+def test_without_earlier_lists_existing_tables_have_names_and_dropped_ones_numbers(shared, loss):
+    gone, _ = create(shared, "gone"), create(shared, "stays")
+    for _ in range(3):  # the WAL that is read does not show their creation
+        run(shared, "CHECKPOINT")
+        switch_wal(shared)
+    ended = time_between_commits()
+    wait_until(lambda: (time_between_commits() - ended).seconds > 6, deadline=10, waiting_for="later segments")
+    since = time_between_commits()
+    run(
+        shared,
+        "DELETE FROM public.gone",
+        "UPDATE public.stays SET note = ''",
+        "VACUUM FULL public.stays, public.gone",
+        "REINDEX TABLE public.gone",
+        "CREATE TEMP TABLE scratch (id serial); ALTER TABLE scratch ADD more int",
+        "TRUNCATE public.stays RESTART IDENTITY",
+        "ALTER TABLE public.gone DROP note",
+        "DROP TABLE public.gone",
+        "ALTER TABLE public.stays RENAME TO " + loss,
+        f"ALTER TABLE public.{loss} ADD more int",
+    )
+    ((stays,),) = run(shared, f"SELECT 'public.{loss}'::regclass::oid")
+    names.record(shared)
+    for file in (repository(shared) / "names").glob("*.gz"):
+        if loss == "missing":
+            file.unlink()
+        else:
+            file.write_bytes(file.read_bytes()[:-3])
+
+    assert summary(find(shared, since)[0]) == [
+        ("deleted", gone, 2000),
+        ("updated", stays, 2000),  # its name before the rename is unknown
+        ("truncated", stays, None),
+        ("columns-changed", gone, None),
+        ("dropped", gone, None),
+        ("columns-changed", loss, None),
+    ]
+
+
+def test_a_database_without_connect_has_numbers_and_is_named(shared):
+    run(shared, "CREATE DATABASE closed", "REVOKE ALL ON DATABASE closed FROM PUBLIC")
+    since, oid = time_between_commits(), create(shared, "hidden", database="closed")
+    run(shared, "TRUNCATE public.hidden", "ALTER TABLE public.hidden DROP note", database="closed")
+
+    changes, found = find(shared, since)
+
+    assert summary(changes) == [("truncated", oid, None), ("columns-changed", oid, None)]
+    assert found.closed_databases == ["closed"]
+
+
+def test_most_rows_of_a_small_table_count_as_many(shared):
+    since = time_between_commits()
+    create(shared, "small", rows=200)
+    names.record(shared)
+    run(shared, "DELETE FROM public.small WHERE id <= 30", "UPDATE public.small SET note = ''")
+
+    assert summary(find(shared, since)[0]) == [("updated", "small", 170)]
+
+
+def test_rows_are_counted_once_across_batches_and_reading_ends_after_until(shared):
+    since = time_between_commits()
+    create(shared, "long")
+    names.record(shared)
+    steps = (f"DELETE FROM public.long WHERE id % 20 = {n}; SELECT pg_switch_wal()" for n in range(20))
+    run(shared, "; ".join(steps))
+    until = time_between_commits()
+    for _ in range(18):
+        run(shared, "TRUNCATE public.long")
+        switch_wal(shared)
+        names.record(shared)
+
+    changes, found = find(shared, since, until=until)
+
+    assert (summary(changes), found.unread) == ([("deleted", "long", 2000)], [])
+
+
+@pytest.mark.parametrize("harm", ["missing", "damaged"])
+def test_an_unreadable_segment_is_named_and_later_ones_are_read(shared, harm, tmp_path):
+    for name in ("earlier", "lost", "later"):
+        create(shared, name)
+    names.record(shared)
+    since = time_between_commits()
+    run(shared, "DROP TABLE public.earlier")
+    switch_wal(shared)
+    before = time_between_commits()
+    run(shared, "DROP TABLE public.lost")
+    after, segment = time_between_commits(), switch_wal(shared)
+    run(shared, "CHECKPOINT")
+    names.record(shared)
+    run(shared, "DROP TABLE public.later")
+    switch_wal(shared)
+    run(shared, "CHECKPOINT")
+    file = await_compressed(shared, segment)
+    content, broken = decompressed(file), file.with_suffix(".gz")
+    shutil.move(file, tmp_path / "segment")
+    if harm == "damaged":
+        broken.write_bytes(gzip.compress(content[:100] + b"\xff" * 100 + content[200:], 1))
+        broken.chmod(0o644)
+    try:
+        changes, found = find(shared, since)
+    finally:
+        broken.unlink(missing_ok=True)
+        shutil.move(tmp_path / "segment", file)
+        file.chmod(0o644)
+
+    assert summary(changes) == [("dropped", "earlier", None), ("dropped", "later", None)]
+    (period,) = found.unread
+    assert period.reason == f"WAL segment {segment} is {harm}"
+    assert since < period.since <= before < after <= period.until <= changes[1].time
+
+
+def test_a_restore_marks_undone_commits_and_a_stopped_cluster_is_listed(shared, haop):
+    for name in ("first", "second", "third"):
+        create(shared, name)
+    take_backup(shared)
+    since, folder = time_between_commits(), str(shared.project.root)
+    run(shared, "DROP TABLE public.first", "DROP TABLE public.second")
+    mistake = find(shared, since)[0][1]
+    assert haop("-C", folder, "restore", "--before", str(mistake.commit), "--yes").code == 0
+    run(shared, "DROP TABLE public.third")
+    expected = [("first", False), ("second", True), ("third", False)]
+
+    changes, found = find(shared, since)
+    assert ([(each.table[1], each.undone) for each in changes], found.unread) == (expected, [])
+    assert changes[1].commit.timeline == mistake.timeline
+
+    assert haop("-C", folder, "down", "--yes").code == 0
+    try:
+        changes, found = find(shared, since)
+    finally:
+        haop("-C", folder, "up", "--yes")
+    assert [(each.table[1], each.undone) for each in changes] == expected
+    assert [each.reason for each in found.unread] == ["the archive has not received WAL from a primary"]
