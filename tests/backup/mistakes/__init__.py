@@ -1,0 +1,1 @@
+"""Random histories with mistakes, for `test_random_changes.py`."""
