@@ -131,6 +131,18 @@ TABLES = {
             "archiving": ("throughput that archiving costs a saturating pgbench", "{:.1f} %"),
         },
     ),
+    "changes": Table(
+        "",
+        {"0.2": "0.2 GB of WAL", "2": "2 GB"},
+        {
+            "floor": ("zstd, and `pg_waldump` to `/dev/null`", "{:.1f} s"),
+            "listing": ("`haop backup changes`; its ratio to that", "{:.1f} s; {:.2f}"),
+            "memory": ("peak memory: haop; the service's script", "{:.0f} MiB; {:.0f} MiB"),
+            "table": ("with `--table` of a busy table", "{:.1f} s for {:,} commits"),
+            "table-memory": ("peak memory with `--table`", "{:.0f} MiB; {:.0f} MiB"),
+            "names": ("processor time to record the names of 500 tables once", "{:.2f} s"),
+        },
+    ),
     "footprint": Table(
         "medians (script)",
         {"local": "processes", "compose": "Compose", "hosts": "three hosts"},

@@ -88,14 +88,8 @@ class Stack:
         return dict(json.loads(self.run("docker", "inspect", name))[0])
 
     def groups(self) -> list[Path]:
-        """The cgroups that count the processor time of each container but the application's; version 1 or 2."""
-        found = []
-        for container in self._containers():
-            lines = Path(f"/proc/{container['State']['Pid']}/cgroup").read_text().splitlines()
-            paths = dict(line.split(":", 2)[1:] for line in lines)
-            controller = next((name for name in paths if "cpuacct" in name), "")
-            found.append(Path(f"/sys/fs/cgroup/{controller}{paths[controller]}"))
-        return found
+        """The cgroup of each container but the application's."""
+        return [cgroup(container) for container in self._containers()]
 
     def remove(self) -> None:
         commands = [("docker", "compose", "down", "--timeout", "1")]
@@ -122,6 +116,14 @@ def running(folder: Path) -> Iterator[Stack]:
         yield stack
     finally:
         stack.remove()
+
+
+def cgroup(container: dict[str, Any]) -> Path:
+    """The cgroup that counts a container's processor time; version 1 or 2."""
+    lines = Path(f"/proc/{container['State']['Pid']}/cgroup").read_text().splitlines()
+    paths = dict(line.split(":", 2)[1:] for line in lines)
+    controller = next((name for name in paths if "cpuacct" in name), "")
+    return Path(f"/sys/fs/cgroup/{controller}{paths[controller]}")
 
 
 def cpu_seconds(group: Path) -> float:
