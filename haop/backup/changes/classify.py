@@ -116,12 +116,14 @@ class Classifier:
         return ancestry
 
     def _has_asked_name(self, database: int, oid: int) -> bool:
-        entries = self._catalogues[database].entries
-        return any(
-            (schema.name, table.name) in self._query.tables
-            for _, table in entries.get((Catalogue.CLASS, oid), ())
-            for _, schema in entries.get((Catalogue.NAMESPACE, table.schema), ())
-        )
+        """Whether a list had the table under that name, or it had the name when it was last locked."""
+        catalogue = self._catalogues[database]
+        listed = catalogue.entries.get((Catalogue.CLASS, oid), ())
+        positions = {catalogue.last_use.get(oid, 0), *(position for position, _ in listed)}
+        for schema in {entry.schema for _, entry in listed}:
+            renames = (position for position, _ in catalogue.entries.get((Catalogue.NAMESPACE, schema), ()))
+            positions |= {position for position in renames if self._tables(database).outlives(oid, position)}
+        return any(_table_name(catalogue.named, oid, position) in self._query.tables for position in positions)
 
     def _subject(self, database: int, oid: int, position: int, file: int | None = None) -> _Subject | None:
         """None for haop's own work, and for another database than that of the query."""
