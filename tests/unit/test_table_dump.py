@@ -7,7 +7,19 @@ import pytest
 from haop.backup.tables.manifest import TableDump
 from haop.errors import HaopError
 
-KEYS = ("objects", "needs", "loads", "sequences", "extensions", "reused", "used_schemas", "authors", "left_out")
+KEYS = (
+    "objects",
+    "needs",
+    "loads",
+    "sequences",
+    "extensions",
+    "reused",
+    "used_schemas",
+    "authors",
+    "left_out",
+    "homes",
+    "steps",
+)
 TABLES = [b"1\t\\\\.\n\\\\.\n", b"", b"\n\n", b"2\n"]
 TEXT = json.dumps({key: [] for key in KEYS}).encode() + b"\n3 2\nab\ncd" + b"".join(t + b"\\.\n" for t in TABLES)
 

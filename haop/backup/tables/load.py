@@ -2,7 +2,7 @@
 
 import secrets
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
@@ -33,6 +33,15 @@ class Loader:
     owner: str
 
 
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """The result of a load."""
+
+    owner: str
+    rows: Mapping[int, int]  # counts, by the key of the table
+    checksum: str  # of the definitions, before another session could change them
+
+
 def roles(link: BoundedConnection) -> dict[str, bool]:
     """Each role, and whether it is a superuser."""
     return dict(link.execute("SELECT rolname, rolsuper FROM pg_roles").fetchall())
@@ -54,7 +63,7 @@ def temporary_loader(
     role = sql.Identifier(name)
     with connected(endpoint, admin) as link, link.transaction():
         superuser = roles(link)
-        owner = _new_owner(manifest, superuser)
+        owner = former_owner(manifest, superuser)
         link.execute("SET LOCAL log_statement = none; SET LOCAL log_min_error_statement = panic")
         link.execute(sql.SQL("CREATE ROLE {} LOGIN PASSWORD {}").format(role, scram.verifier(password)))
         link.execute(sql.SQL("GRANT CONNECT, CREATE ON DATABASE {} TO {}").format(sql.Identifier(admin.database), role))
@@ -102,8 +111,8 @@ def reassign_constructors(link: BoundedConnection, manifest: Manifest) -> None:
             raise HaopError(f"a range type in {manifest.schemas[0]} was renamed during the restore")
 
 
-def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Mapping[int, int]:
-    """Create the new schemas with all their objects, in one transaction. Returns row counts by table key.
+def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
+    """Create the new schemas with all their objects, in one transaction.
 
     Raises:
         Unanswered: the server refused something.
@@ -126,10 +135,39 @@ def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Mapping[int, in
             link.execute(statement.encode())
         link.execute(dump.after.replace(_EMPTY_PATH, b"", 1))
         former.remove()
-    return rows
+        link.execute("SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL jit = off")
+        ((checksum,),) = link.execute(checksum_query(manifest.schemas))
+    return Loaded(loader.owner, rows, checksum)
 
 
-def loses_definer(item: Item, owner: str) -> bool:
+def checksum_query(schemas: Sequence[str]) -> str:
+    """The query for `Loaded.checksum`. The names of the new schemas need no quotes."""
+    return query("backup/tables/checksum").format(schemas=" ".join(schemas))
+
+
+def left_out(manifest: Manifest, owner: str) -> dict[str, Sequence[str]]:
+    """The names of all that the loaded objects lack when they have this owner, by kind."""
+    owned = [each for each in manifest.objects if each.whole or each.kind in {"TABLE", "STATISTICS"}]
+    more = {
+        f"owners (now {owner})": sorted({each.owner for each in owned} - {owner}),
+        "SECURITY DEFINER": [f"{each.home}.{each.name}" for each in owned if _loses_definer(each, owner)],
+    }
+    return {**manifest.left_out, **{kind: found for kind, found in more.items() if found}}
+
+
+def former_owner(manifest: Manifest, superuser: Mapping[str, bool]) -> str | None:
+    """The former owner of the tables; None if there were several, it is gone, or another role would gain rights.
+
+    Autovacuum runs index expressions as the table's owner, so a superuser gets only what superusers have written.
+    """
+    top_level = [each for each in manifest.objects if each.whole]
+    owners = {each.owner for each in [each for each in top_level if each.kind in RELATIONS] or top_level}
+    if len(owners) != 1 or (owner := owners.pop()) not in superuser:
+        return None
+    return None if superuser[owner] and not all(map(superuser.get, manifest.authors)) else owner
+
+
+def _loses_definer(item: Item, owner: str) -> bool:
     """Whether a SECURITY DEFINER function would run with the rights of another role than before."""
     return item.definer and item.owner != owner
 
@@ -160,7 +198,7 @@ def _create_schema(link: BoundedConnection, name: str) -> bool:
 
 def _limit_rights(link: BoundedConnection, item: Item, owner: str) -> None:
     """Keep a function from running with a more privileged owner's rights, or from gaining callers."""
-    if loses_definer(item, owner):
+    if _loses_definer(item, owner):
         link.execute(sql.SQL("ALTER ROUTINE {} SECURITY INVOKER").format(_routine(item, item.schema)))
     if item.private:
         link.execute(sql.SQL("REVOKE ALL ON ROUTINE {} FROM PUBLIC").format(_routine(item, item.schema)))
@@ -219,18 +257,6 @@ class _FormerNames:
 def _routine(item: Item, schema: str) -> sql.Composed:
     types = (sql.Identifier(each.schema, each.name) + sql.SQL("[]" if each.array else "") for each in item.arguments)
     return sql.SQL("{}({})").format(sql.Identifier(schema, item.name), sql.SQL(", ").join(types))
-
-
-def _new_owner(manifest: Manifest, superuser: Mapping[str, bool]) -> str | None:
-    """The former owner of the tables; None if there were several, it is gone, or another role would gain rights.
-
-    Autovacuum runs index expressions as the table's owner, so a superuser gets only what superusers have written.
-    """
-    top_level = [each for each in manifest.objects if each.whole]
-    owners = {each.owner for each in [each for each in top_level if each.kind in RELATIONS] or top_level}
-    if len(owners) != 1 or (owner := owners.pop()) not in superuser:
-        return None
-    return None if superuser[owner] and not all(map(superuser.get, manifest.authors)) else owner
 
 
 def _reaches_superuser(link: BoundedConnection, role: str) -> bool:

@@ -3,13 +3,15 @@
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
+from haop.backup.identifiers import format_table_name
 from haop.errors import HaopError
 from haop.postgres.connection import BoundedConnection, query
 
 RELATIONS = frozenset({"TABLE", "VIEW", "MATERIALIZED VIEW"})
 
+_SCRIPTS = ("1_wanted", "2_needed", "3_dependents", "4_properties", "5_left_out", "6_moved", "7_manifest")
 _END = b"\n\\.\n"  # COPY doubles each backslash of a value, so no row looks like this
 
 # Linux allows 128 KiB for an argument, and 2 MiB for all. An object beyond the limit counts as gone, and is restored.
@@ -55,6 +57,43 @@ class Item:
         """Whether it is a top-level object, not a part of another."""
         return self.key == self.unit
 
+    @property
+    def former_name(self) -> str:
+        return format_table_name((self.home, self.name))
+
+
+class Home(NamedTuple):
+    """A former schema."""
+
+    key: int
+    name: str
+    owner: str
+
+
+class Need(NamedTuple):
+    """A condition of a step. It is met if the object returns, or else if the fact holds in the live database."""
+
+    fact: str
+    key: int | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Step:
+    """Statements of the move back, with the former names. They create an object, or give one a property."""
+
+    key: int | None  # by which other steps need it
+    label: str | None  # type and identity of the object that it creates; None for a property
+    causes: Sequence[int]  # the objects with which it is dropped
+    carrier: int | None  # the restored object with which it was loaded
+    kind: str | None  # kind and name in the list of omitted objects
+    name: str | None
+    owner: str | None  # the only role that may run it; None: any
+    stage: Literal["parent", "definition", "refresh", "key", "other table", "revoke", "grant"]
+    statements: Sequence[str]  # the first of a key lacks ALTER TABLE, and a REVOKE lacks the roles
+    needs: Sequence[Need]
+    tables: Sequence[str]  # of a key: the referencing and the referenced one
+    grantor: str | None  # of a grant that is not from the owner
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
@@ -69,6 +108,8 @@ class Manifest:
     used_schemas: Sequence[str]
     authors: Sequence[str]  # the former owners of all restored or reused objects
     left_out: Mapping[str, Sequence[str]]  # names, by their kind
+    homes: Sequence[Home]
+    steps: Sequence[Step]
 
     @classmethod
     def parse(cls, text: bytes) -> "Manifest":
@@ -76,6 +117,8 @@ class Manifest:
         found["objects"] = [
             Item(**{**each, "arguments": tuple(map(Argument._make, each["arguments"]))}) for each in found["objects"]
         ]
+        found["homes"] = [*map(Home._make, found["homes"])]
+        found["steps"] = [Step(**{**each, "needs": [*map(Need._make, each["needs"])]}) for each in found["steps"]]
         return cls(**{**found, "extensions": dict(found["extensions"]), "left_out": dict(found["left_out"])})
 
     @property
@@ -162,9 +205,7 @@ def script_arguments(link: BoundedConnection, asked: Sequence[tuple[str, str | N
     found = link.execute(_FINGERPRINTS.format(definitions), {"user": user, "most": _MAX_FINGERPRINTS})
     fingerprints, step = [row[0] for row in found], _FINGERPRINTS_PER_ARGUMENT
     selection = {"asked": asked, "extensions": dict(link.execute(_EXTENSIONS).fetchall())}
-    first, *rest = (
-        query(f"backup/tables/{name}") for name in ("1_wanted", "2_needed", "3_left_out", "4_moved", "5_manifest")
-    )
+    first, *rest = (query(f"backup/tables/{name}") for name in _SCRIPTS)
     script = "\n".join([first, f"CREATE TEMP TABLE fingerprints AS\n{definitions};", *rest])
     return [
         json.dumps(selection),

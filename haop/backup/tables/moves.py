@@ -15,8 +15,12 @@ class Moves:
     """The statements that move dropped objects back; if none was dropped, all requested objects."""
 
     subjects: Sequence[Item]  # the requested objects that move
+    are_gone: bool  # whether the subjects are missing in the live database
+    items: Sequence[Item]  # all objects that move
+    sql_names: Mapping[int, str]  # by key: as ALTER names them before the move
+    new_schemas: Collection[str]  # former schemas that the statements create
     statements: Sequence[str]
-    renamed: Sequence[str]  # descriptions of the objects whose names are taken in the live database
+    renamed: Mapping[int, str]  # by key: descriptions of the objects whose names are taken in the live database
     stuck: Sequence[str]  # operators whose names are taken: they cannot be renamed
 
 
@@ -53,11 +57,12 @@ class _Mover:
         self._schemas = set(names.schemas)
         self._types: dict[tuple[str, str], tuple[str, str]] = {}
         self._statements: list[str] = []
-        self._renamed: list[str] = []
+        self._renamed: dict[int, str] = {}
         self._stuck: list[str] = []
 
     def run(self, subjects: Sequence[Item], moving: Sequence[Item]) -> Moves:
         """Indexes and sequences get free names before their table moves; signatures name types that have moved."""
+        sql_names = {each.key: self._object(each, each.name) for each in moving}
         for each in sorted(moving, key=lambda each: (not each.follows, not _is_type(each), each.kind != "TABLE")):
             self._move(each)
         tables = [each for each in moving if each.kind == "TABLE"]
@@ -65,7 +70,16 @@ class _Mover:
             # Scripts find the line by its first words. This statement changes nothing.
             table = self._name(tables[0].schema, tables[0].name)
             self._statements.insert(0, f"ALTER TABLE {table} OWNER TO {self._name(self._owner)};")
-        return Moves(subjects, self._statements, self._renamed, self._stuck)
+        return Moves(
+            subjects=subjects,
+            are_gone=not self._replaced,
+            items=moving,
+            sql_names=sql_names,
+            new_schemas=self._schemas.difference(self._names.schemas),
+            statements=self._statements,
+            renamed=self._renamed,
+            stuck=self._stuck,
+        )
 
     def _move(self, item: Item) -> None:
         name = item.name
@@ -77,7 +91,7 @@ class _Mover:
                 return
             name = _with_suffix(name, f"_{item.schema.removeprefix('restored_')}", item.key)
             self._statements.append(f"ALTER {self._object(item, item.name)} RENAME TO {self._name(name)};")
-            self._renamed.append(f"{item.home}.{item.name} as {name}")
+            self._renamed[item.key] = f"{item.home}.{item.name} as {name}"
         if item.follows:
             return
         if item.home not in self._schemas:

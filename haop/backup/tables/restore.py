@@ -3,26 +3,32 @@
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from pathlib import Path
 
+from haop.backup.changes.names import record as record_names
 from haop.backup.identifiers import quoted
 from haop.backup.recovery import Recovery
 from haop.backup.service import NotAtTarget
-from haop.backup.tables import load
-from haop.backup.tables.load import Loader
+from haop.backup.tables import load, move_back, move_back_file
+from haop.backup.tables.load import Loaded, Loader
 from haop.backup.tables.manifest import Item, Manifest, TableDump, has_database, live_names, script_arguments
+from haop.backup.tables.move_back import MoveBack
 from haop.backup.tables.moves import Moves, plan_moves
 from haop.backup.tables.selection import TableSelection
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import settings
+from haop.model.config.spec import ClusterSpec
 from haop.model.health import sync_nodes
 from haop.model.hint import only_up
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, connected
+from haop.postgres.connection import BoundedConnection, connected
 from haop.project.audit import audited
+from haop.system import private_files
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
+_FOLDER = "restores"  # in .haop
 _CATALOG_SECONDS = 120.0
 
 
@@ -33,8 +39,10 @@ class RestoredTables:
     manifest: Manifest
     tables: Sequence[tuple[Item, int]]  # with the number of rows; a partitioned table counts as one
     owner: str
-    left_out: Mapping[str, Sequence[str]]
-    moves: Moves
+    left_out: Mapping[str, Sequence[str]]  # of the tables in the new schema
+    moves: Moves  # by hand, as `owner`
+    move_back: MoveBack | None  # None: all requested objects are unchanged
+    file: Path  # has the move back
 
 
 def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
@@ -85,8 +93,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
     new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
     endpoint, admin = destination(cluster, selection), replace(cluster.accounts.admin, database=selection.database)
     spec = cluster.project.spec
-    owners = {database.name: database.owner for database in spec.all_databases}
-    role = selection.role or owners.get(selection.database)
+    role = _declared_role(spec, selection)
     login = cluster.accounts.declared(selection.database, role or spec.owner)
     application = replace(login, session=settings.session_settings(spec.postgres))
     with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
@@ -105,10 +112,17 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
             if as_application
             else load.temporary_loader(endpoint, admin, dump.manifest, application.session)
         ) as loader:
-            rows = load.fill(endpoint, loader, dump)
-        restored = _finish(endpoint, admin, dump.manifest, rows, loader.owner)
-        outcome.detail = f"{selection} of {selection.database} into {new}, {sum(rows.values())} rows"
+            loaded = load.fill(endpoint, loader, dump)
+        record_names(cluster)  # else `haop backup changes` might list the drop of the new schema as a mistake
+        with _advising_to_drop(dump.manifest), connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
+            restored = _finish(cluster, link, selection, dump.manifest, loaded)
+        outcome.detail = f"{selection} of {selection.database} into {new}, {sum(loaded.rows.values())} rows"
     return restored
+
+
+def _declared_role(spec: ClusterSpec, selection: TableSelection) -> str | None:
+    owners = {database.name: database.owner for database in spec.all_databases}
+    return selection.role or owners.get(selection.database)
 
 
 @contextmanager
@@ -123,26 +137,31 @@ def _advising_an_earlier_time() -> Iterator[None]:
         raise HaopError(error.message, hint=hint) from error
 
 
-def _finish(
-    endpoint: Endpoint, admin: Login, manifest: Manifest, rows: Mapping[int, int], owner: str
-) -> RestoredTables:
-    """Prepare the objects for being moved back, and build the result."""
+@contextmanager
+def _advising_to_drop(manifest: Manifest) -> Iterator[None]:
     try:
-        with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
-            load.reassign_constructors(link, manifest)
-            names = live_names(link, {each.home for each in manifest.objects})
-    except HaopError as error:
+        yield
+    except (HaopError, OSError) as error:
         hint = f"DROP SCHEMA {', '.join(manifest.schemas)} CASCADE; then restore again"
-        raise HaopError(f"the tables are loaded, but the last step failed: {error.message}", hint=hint) from error
-    top_level = [each for each in manifest.objects if each.whole]
-    more = {
-        f"owners (now {owner})": sorted({each.owner for each in top_level} - {owner}),
-        "SECURITY DEFINER": [f"{each.home}.{each.name}" for each in top_level if load.loses_definer(each, owner)],
-    }
-    return RestoredTables(
-        manifest,
-        [(each, rows.get(each.key, 0)) for each in top_level if each.kind == "TABLE"],
-        owner,
-        {**manifest.left_out, **{kind: found for kind, found in more.items() if found}},
-        plan_moves(manifest.objects, manifest.needs, names, owner),
-    )
+        raise HaopError(f"the tables are loaded, but the last step failed: {error}", hint=hint) from error
+
+
+def _finish(
+    cluster: Cluster, link: BoundedConnection, selection: TableSelection, manifest: Manifest, loaded: Loaded
+) -> RestoredTables:
+    """Prepare the objects for being moved back, write the file that does it, and build the result."""
+    owner = loaded.owner
+    load.reassign_constructors(link, manifest)
+    names = live_names(link, [home.name for home in manifest.homes])
+    moves = plan_moves(manifest.objects, manifest.needs, names, owner)
+    plan, file = None, cluster.project.state / _FOLDER / f"{manifest.schemas[0]}.sql"
+    if moves.subjects:
+        spec = cluster.project.spec
+        final_owner = selection.role or load.former_owner(manifest, load.roles(link)) or owner
+        plan = move_back.plan(
+            link, manifest, names, owner, final_owner, can_log_in=owner == _declared_role(spec, selection)
+        )
+        private_files.folder(file.parent)
+        private_files.write(file, move_back_file.render(plan, loaded.checksum, spec.postgres))
+    tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.whole and each.kind == "TABLE"]
+    return RestoredTables(manifest, tables, owner, load.left_out(manifest, owner), moves, plan, file)

@@ -212,8 +212,10 @@ def _restore_tables(
     if dry_run:
         show(results.tables_plan(cluster.project.spec, selection, recovery))
         return
-    show(results.tables(cluster.project.spec, selection, tables.execute(cluster, recovery, selection, Terminal())))
+    restored = tables.execute(cluster, recovery, selection, Terminal())
+    show(results.tables(cluster.project.spec, selection, restored))
     show(results.recovered(recovery, shown=shown))
+    show(results.next_step(cluster.project, selection, restored))
 
 
 def _warn(remarks: Sequence[str]) -> Sequence[str]:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from haop.backup.recovery import Recovery
+from haop.backup.tables.command import psql_command
 from haop.backup.tables.restore import RestoredTables
 from haop.backup.tables.selection import TableSelection
 from haop.cli.output import Result, styled
@@ -12,8 +13,10 @@ from haop.cli.output.console import warn
 from haop.cluster import Cluster
 from haop.model.config.spec import ClusterSpec
 from haop.operations.status import Assessment
+from haop.project import Project
 
 _NAMES_SHOWN = 20
+_KINDS_SHOWN = ("dependent views", "foreign keys", "grants", "policies", "triggers")
 
 
 def recovered(recovery: Recovery, *, shown: Sequence[str] = (), err: bool = False) -> Result:
@@ -38,38 +41,58 @@ def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery
 
 
 def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> Result:
-    """What was restored, what was left out, and the next steps."""
+    """What was restored, what was left out, and the SQL to move it back by hand."""
     lines = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
     if selection.database != spec.database or selection.role:
         lines.append(f"  in the database {selection.database}, owned by {restored.owner}")
-    return Result([*lines, *_contents(restored), *_next_steps(restored)])
+    return Result([*lines, *_contents(restored), *_by_hand(restored)])
+
+
+def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> Result:
+    """The last lines of a table restore."""
+    if not (plan := restored.move_back):
+        return Result()
+    subjects = _abbreviate([each.former_name for each in plan.moves.subjects], limit=3)
+    is_one = len(plan.moves.subjects) == 1
+    command = f"  {psql_command(project, selection.database, plan, restored.file)}"
+    if not plan.moves.are_gone:
+        exists = "exists" if is_one else "exist"
+        copy = f"Next, copy the rows that you need into {subjects}, which still {exists}."
+        replace = "To replace instead, and lose the later rows: DROP TABLE ... CASCADE, then"
+        return Result(["", styled(copy, "bold"), replace, command])
+    if kinds := [kind for kind in _KINDS_SHOWN if any(step.kind == kind and step.name for step in plan.steps)]:
+        subjects += f" with {'its' if is_one else 'their'} {', '.join(kinds)}"
+    return Result(["", f"Next, bring back {subjects}:", styled(command, "bold")])
 
 
 def _contents(restored: RestoredTables) -> list[str]:
-    manifest = restored.manifest
+    manifest, left_out = restored.manifest, restored.left_out
+    if restored.move_back and restored.moves.are_gone:
+        left_out = restored.move_back.left_out
     others = [each for each in manifest.objects if each.whole and not (each.kind == "TABLE" and each.asked)]
     words = {"ROUTINE": "function"}
     lists = {
         "also restored": [f"{words.get(each.kind, each.kind.lower())} {each.home}.{each.name}" for each in others],
         "extensions created": [f"{name} in {schema}" for name, schema in manifest.extensions.items()],
         "unchanged, so today's are used": manifest.reused,
-        **{f"not restored: {kind}": names for kind, names in restored.left_out.items()},
+        **{f"not restored: {kind}": names for kind, names in left_out.items()},
     }
     return [f"  {title}: {_abbreviate(names)}" for title, names in lists.items() if names]
 
 
-def _next_steps(restored: RestoredTables) -> list[str]:
-    move_back, schemas = restored.moves, ", ".join(restored.manifest.schemas)
+def _by_hand(restored: RestoredTables) -> list[str]:
+    moves, schemas = restored.moves, ", ".join(restored.manifest.schemas)
     lines = []
-    if move_back.statements:
-        subjects = _abbreviate([f"{each.home}.{each.name}" for each in move_back.subjects], limit=3)
-        words = "is gone, move it" if len(move_back.subjects) == 1 else "are gone, move them"
-        lines.append(f"  if {subjects} {words} back:   {' '.join(move_back.statements)}")
-    if move_back.renamed:
-        lines.append(f"  that line renames, because the names are taken: {_abbreviate(move_back.renamed)}")
-    if move_back.stuck:
+    if moves.statements:
+        subjects = _abbreviate([f"{each.home}.{each.name}" for each in moves.subjects], limit=3)
+        words = "is gone, move it" if len(moves.subjects) == 1 else "are gone, move them"
+        lines.append("  by hand, without foreign keys, triggers and grants:")
+        lines.append(f"  if {subjects} {words} back:   {' '.join(moves.statements)}")
+    if moves.renamed:
+        lines.append(f"  that line renames, because the names are taken: {_abbreviate([*moves.renamed.values()])}")
+    if moves.stuck:
         lines.append(
-            f"  after that move, keep {schemas}: it has operators whose names are taken: {_abbreviate(move_back.stuck)}"
+            f"  after that move, keep {schemas}: it has operators whose names are taken: {_abbreviate(moves.stuck)}"
         )
     if (role := restored.owner) in restored.manifest.schemas:
         statements = f"REASSIGN OWNED BY {role} TO <role>; DROP OWNED BY {role}; DROP ROLE {role};"

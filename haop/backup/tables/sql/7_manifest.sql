@@ -67,6 +67,8 @@ SELECT jsonb_build_object(
     'reused', ARRAY(SELECT description FROM reused ORDER BY 1),
     'used_schemas', ARRAY(SELECT home FROM reached JOIN objects USING (key) UNION SELECT schema FROM extensions ORDER BY 1),
     'authors', ARRAY(SELECT DISTINCT pg_get_userbyid(owner) FROM reached JOIN objects USING (key)),
+    'homes', ARRAY(SELECT json_build_array(key, nspname, pg_get_userbyid(owner)) FROM homes JOIN subjects USING (key)),
+    'steps', ARRAY(SELECT to_jsonb(steps) - 'place' || jsonb_build_object('owner', pg_get_userbyid(owner)) FROM steps ORDER BY place),
     'left_out', ARRAY(SELECT json_build_array(kind, array_agg(name ORDER BY name)) FROM left_out GROUP BY kind ORDER BY kind)
 )
 \set file :folder/manifest

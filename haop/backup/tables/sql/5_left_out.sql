@@ -1,5 +1,5 @@
--- Records the omitted objects under their former names, and removes them from the catalogs that pg_dump reads.
-CREATE FUNCTION pg_temp.identity(classid oid, objid oid) RETURNS text RETURN (pg_identify_object(classid, objid, 0)).identity;
+-- Records the objects that the load omits, under their former names, and removes them from the catalogs that pg_dump reads.
+-- The move back finds its steps in this list by kind and name.
 
 -- Any role can make its table depend on another role's table, and must not get those rows that way.
 CREATE TEMP TABLE withheld AS
@@ -21,9 +21,9 @@ WHERE tgrelid IN (TABLE relations) AND NOT tgisinternal AND tgparentid = 0
 UNION SELECT 'policies', pg_temp.identity(tableoid, oid) FROM pg_policy WHERE polrelid IN (TABLE relations)
 UNION SELECT 'row-level security', oid::regclass::text FROM pg_class WHERE oid IN (TABLE relations) AND relrowsecurity
 UNION SELECT 'rules', pg_temp.identity(tableoid, oid) FROM pg_rewrite WHERE ev_class IN (TABLE relations) AND rulename <> '_RETURN'
-UNION SELECT 'grants', format('%s to %s', name, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END) FROM (
+UNION SELECT 'grants', format('%s to %s', name, pg_temp.role_name(grantee)) FROM (
     SELECT oid::regclass::text, relowner, relacl FROM pg_class WHERE oid IN (TABLE relations)
-    UNION ALL SELECT format('%s.%I', attrelid::regclass, attname), NULL, attacl FROM pg_attribute
+    UNION ALL SELECT format('%s.%I', attrelid::regclass, attname), relowner, attacl FROM pg_attribute JOIN pg_class ON oid = attrelid
     WHERE attrelid IN (TABLE relations) AND NOT attisdropped
     UNION ALL SELECT oid::regprocedure::text, proowner, proacl FROM pg_proc JOIN coming ON key = pg_temp.key(pg_proc.tableoid, oid)
     UNION ALL SELECT oid::regtype::text, typowner, typacl FROM pg_type JOIN coming ON key = pg_temp.key(pg_type.tableoid, oid)
@@ -42,21 +42,15 @@ WHERE kind IN ('VIEW', 'MATERIALIZED VIEW', 'ROUTINE') AND needer NOT IN (SELECT
 UNION SELECT CASE WHEN relispartition THEN 'foreign partitions' ELSE 'inheritance children' END, inhrelid::regclass::text
 FROM pg_inherits JOIN pg_class ON oid = inhrelid AND relkind NOT IN ('i', 'I')
 WHERE inhparent IN (TABLE relations) AND inhrelid NOT IN (TABLE relations)
-UNION SELECT 'links to parents', CASE WHEN relispartition
-    THEN format('%s was a partition of %s %s', inhrelid::regclass, inhparent::regclass, pg_get_expr(relpartbound, 0))
-    ELSE format('%s inherited from %s', inhrelid::regclass, inhparent::regclass) END
-FROM pg_inherits JOIN pg_class ON oid = inhrelid AND relkind NOT IN ('i', 'I')
-WHERE inhrelid IN (TABLE relations) AND inhparent NOT IN (TABLE relations)
+UNION SELECT kind, name FROM steps WHERE kind IN ('links to parents', 'publications') AND causes && ARRAY(SELECT key FROM coming)
 UNION SELECT 'rows of unlogged tables', oid::regclass::text FROM pg_class
 WHERE oid IN (TABLE relations) AND relkind = 'r' AND relpersistence = 'u'
 UNION SELECT 'rows of materialized views (computed again)', oid::regclass::text FROM pg_class
 WHERE oid IN (TABLE relations) AND relkind = 'm' AND relispopulated
 UNION SELECT 'tablespaces', format('%s in %I', pg_class.oid::regclass, spcname) FROM pg_class
-JOIN pg_tablespace ON pg_tablespace.oid = reltablespace WHERE pg_class.oid IN (TABLE relations)
-UNION SELECT 'publications', format('%s in %I', prrelid::regclass, pubname) FROM pg_publication_rel
-JOIN pg_publication ON pg_publication.oid = prpubid WHERE prrelid IN (TABLE relations)
+JOIN pg_tablespace ON pg_tablespace.oid = reltablespace JOIN subjects ON key = pg_temp.key(pg_class.tableoid, pg_class.oid)
 UNION SELECT 'subscriptions', srrelid::regclass::text FROM pg_subscription_rel WHERE srrelid IN (TABLE relations)
-UNION SELECT 'security labels', pg_temp.identity(classoid, objoid) FROM pg_seclabel JOIN coming ON key = pg_temp.key(classoid, objoid)
+UNION SELECT 'security labels', pg_temp.identity(classoid, objoid) FROM pg_seclabel JOIN subjects ON key = pg_temp.key(classoid, objoid)
 UNION SELECT 'casts', pg_temp.identity(pg_cast.tableoid, oid) FROM pg_cast
 JOIN coming ON classid = 'pg_type'::regclass AND objid IN (castsource, casttarget)
 WHERE NOT EXISTS (SELECT FROM parts WHERE part = pg_temp.key(pg_cast.tableoid, oid))

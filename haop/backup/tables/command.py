@@ -1,0 +1,51 @@
+"""The command line that runs the file of a move back."""
+
+import re
+import shlex
+from contextlib import suppress
+from pathlib import Path
+
+from haop.backup.tables.move_back import MoveBack
+from haop.errors import Refused
+from haop.project import Project, location
+
+
+def psql_command(project: Project, database: str, plan: MoveBack, file: Path) -> str:
+    """The command for a shell in the current folder."""
+    words = ["haop"]
+    if not _is_found_from_here(project):
+        words += ["-C", _from_here(project.root)]
+    words.append("psql")
+    role = None
+    if plan.needs_superuser:
+        words.append("--superuser")
+    elif project.spec.database_and_role(database, None) != (database, plan.owner):
+        role = plan.owner
+        words += ["-U", role]
+    if role or database != project.spec.database:
+        words += ["-d", _for_psql(database)]
+    return shlex.join([*words, "-f", _from_here(file)])
+
+
+def _is_found_from_here(project: Project) -> bool:
+    with suppress(Refused, OSError):
+        return location.find(Path.cwd()) == project.root
+    return False
+
+
+def _from_here(path: Path) -> str:
+    with suppress(ValueError, OSError):
+        return str(path.relative_to(Path.cwd()))
+    return str(path)
+
+
+def _for_psql(database: str) -> str:
+    r"""The value of -d: psql would take some names for connection strings.
+
+    >>> print(_for_psql("my shop"), _for_psql("host=it's"))
+    my shop dbname='host=it\'s'
+    """
+    if "=" not in database and "://" not in database:
+        return database
+    escaped = re.sub(r"['\\]", r"\\\g<0>", database)
+    return f"dbname='{escaped}'"

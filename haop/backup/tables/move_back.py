@@ -1,0 +1,89 @@
+"""Plans the move back of restored tables: their owner, the login, and the objects that return with them."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from haop.backup.tables import load
+from haop.backup.tables.manifest import Item, Manifest, Names, Step
+from haop.backup.tables.moves import Moves, plan_moves
+from haop.backup.tables.steps import StepChoice, facts_to_check, rights_in
+from haop.errors import HaopError
+from haop.postgres.connection import BoundedConnection, query
+
+_ADDRESS = """
+    SELECT classid, objid FROM pg_depend, pg_identify_object_as_address(classid, objid, 0)
+    WHERE (refclassid, refobjid) = ('pg_namespace'::regclass, %(schema)s::text::regnamespace)
+        AND classid = (%(key)s::bigint >> 32)::oid
+        AND %(name)s = coalesce(object_names[2], (SELECT typname::text FROM pg_type WHERE oid = objid))"""
+# A function in the search path wins over PostgreSQL's own if its arguments fit better.
+_WITH_OTHERS_CODE = """
+    SELECT nspname FROM pg_namespace JOIN (
+        SELECT pronamespace, proowner FROM pg_proc UNION SELECT oprnamespace, oprowner FROM pg_operator
+    ) AS code ON pronamespace = oid WHERE NOT pg_has_role(proowner, %s::name, 'MEMBER')"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MoveBack:
+    """The contents of the SQL file."""
+
+    schemas: Sequence[str]  # the new ones
+    moves: Moves
+    steps: Sequence[Step]
+    left_out: Mapping[str, Sequence[str]]  # names, by their kind
+    loader: str  # owns the objects before the move
+    owner: str  # owns them afterwards; all code runs as this role
+    needs_superuser: bool  # as the login
+    address: tuple[int, int]  # catalog and OID of the first subject, which tell whether the file has run
+    search_path: str  # for the functions that materialized views call
+
+
+def plan(
+    link: BoundedConnection, manifest: Manifest, names: Names, loader: str, owner: str, *, can_log_in: bool
+) -> MoveBack:
+    """Compare the manifest with the live database, as a superuser. `can_log_in`: `haop psql` can, as `loader`."""
+    moves = plan_moves(manifest.objects, manifest.needs, names, owner)
+    asked = {"role": owner, "facts": ["SUPERUSER", *facts_to_check(manifest)]}
+    link.execute("SET jit = off")
+    facts = {fact for (fact,) in link.execute(query("backup/tables/facts"), asked)}
+    may_move = all(each.home in moves.new_schemas or rights_in(each.home) <= facts for each in moves.items)
+    needs_superuser = not (can_log_in and owner == loader and may_move)
+    choice = StepChoice(manifest, moves, facts, owner, can_set_role=needs_superuser or "SUPERUSER" in facts)
+    return MoveBack(
+        schemas=manifest.schemas,
+        moves=moves,
+        steps=choice.chosen,
+        left_out=_left_out(manifest, moves, choice, owner),
+        loader=loader,
+        owner=owner,
+        needs_superuser=needs_superuser,
+        address=_address(link, moves.subjects[0]),
+        search_path=_search_path(link, manifest, owner),
+    )
+
+
+def _left_out(manifest: Manifest, moves: Moves, choice: StepChoice, owner: str) -> dict[str, list[str]]:
+    missing = {(kind, name) for kind, names in load.left_out(manifest, owner).items() for name in names}
+    missing -= {(step.kind, step.name) for step in choice.chosen}
+    missing |= {(step.kind, step.name) for step in choice.impossible if step.kind and step.name}
+    for home in manifest.homes:
+        if home.name in moves.new_schemas and home.owner != owner:
+            missing.add((f"owners (now {owner})", home.owner))
+    by_kind = defaultdict(list)
+    for kind, name in sorted(missing):
+        by_kind[kind].append(name)
+    return dict(by_kind)
+
+
+def _address(link: BoundedConnection, item: Item) -> tuple[int, int]:
+    found = link.execute(_ADDRESS, {"schema": item.schema, "name": item.name, "key": item.key}).fetchone()
+    if not found:
+        raise HaopError(f"{item.schema}.{item.name} was dropped or moved during the restore")
+    return found[0], found[1]
+
+
+def _search_path(link: BoundedConnection, manifest: Manifest, owner: str) -> str:
+    unsafe = {name for (name,) in link.execute(_WITH_OTHERS_CODE, [owner])}
+    schemas = [name for name in dict.fromkeys([*manifest.used_schemas, "public"]) if name not in unsafe]
+    ((path,),) = link.execute(query("backup/tables/search_path"), {"schemas": schemas, "owner": owner})
+    return str(path)

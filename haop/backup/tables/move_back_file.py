@@ -1,0 +1,136 @@
+"""The text of the SQL file that moves restored tables back; `sql/move_back.sql` is its frame. Pure."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+
+from haop.backup.tables.load import checksum_query
+from haop.backup.tables.manifest import RELATIONS, Step
+from haop.backup.tables.move_back import MoveBack
+from haop.model.settings import session_settings
+from haop.model.text import escape_controls
+from haop.postgres.connection import query
+
+_ATTEMPTS = 10
+_SETTINGS = {
+    "lock_timeout": "500ms",  # less than deadlock_timeout, so that the application wins a deadlock
+    "check_function_bodies": "off",
+    "client_min_messages": "notice",
+    "jit": "off",
+}
+_KEPT_SETTINGS = {"role", "TimeZone"}  # a materialized view is computed in the application's zone
+_MULTIRANGE_FOLLOWS_OWNER = 17  # from this version on
+
+
+def render(plan: MoveBack, checksum: str, major: int) -> str:
+    """The file for psql. `checksum` is that of the definitions at the end of the load."""
+    moves, settings = plan.moves, {**session_settings(major), **_SETTINGS}
+    relations = [each for each in moves.subjects if each.kind in RELATIONS]
+    fields = {
+        "summary": "\n".join(_summary(plan)),
+        "settings": "\n".join(
+            f"SET LOCAL {name} = '{value}';" for name, value in settings.items() if name not in _KEPT_SETTINGS
+        ),
+        "scratch": f"{plan.schemas[0]}_0",
+        "schema": moves.subjects[0].schema,
+        "schemas": " ".join(plan.schemas),
+        "address": ", ".join(map(str, plan.address)),
+        "attempts": str(_ATTEMPTS),
+        "owner": _identifier(plan.owner),
+        "loader": _literal(plan.loader),
+        "subjects": _literal(", ".join(each.former_name for each in moves.subjects)),
+        "relations": ", ".join(_literal(f"{_identifier(each.home)}.{_identifier(each.name)}") for each in relations),
+        "labels": ",\n        ".join(_literal(step.label) for step in plan.steps if step.label),
+        "change_of_owner": _block(2, _change_of_owner(plan, checksum, major)),
+        "moves": _block(3, map(_execute, moves.statements)),
+        "definitions": _block(1, _definitions(plan)),
+        "keys": _block(2, map(_key, _steps(plan, "key"))),
+        "other_tables": _block(1, _statements(_steps(plan, "other table"))),
+        "grants": _block(2, _grants(plan)),
+    }
+    return query("backup/tables/move_back").format(quote=_dollar_quote("".join(fields.values()), "body"), **fields)
+
+
+def _summary(plan: MoveBack) -> Iterator[str]:
+    for kind, names in plan.left_out.items():
+        for name in names:
+            for line in escape_controls(f"Not restored: {kind}: {name}").splitlines():
+                yield f"-- {line}"
+
+
+def _change_of_owner(plan: MoveBack, checksum: str, major: int) -> Iterator[str]:
+    """The loader may have added code, which the owner would run. The check comes last, when the objects are locked."""
+    if plan.owner == plan.loader:
+        return
+    objects = [f"SCHEMA {schema}" for schema in plan.schemas]
+    for each in plan.moves.items:
+        is_multirange = each.kind == "TYPE" and not each.whole
+        if not (each.follows or (is_multirange and major >= _MULTIRANGE_FOLLOWS_OWNER)):
+            objects.append(plan.moves.sql_names[each.key])
+    for name in objects:
+        yield _execute(f"ALTER {name} OWNER TO {_identifier(plan.owner)}")
+    yield f"IF '{checksum}' IS DISTINCT FROM (\n{checksum_query(plan.schemas)}) THEN"
+    yield f"    RAISE 'a definition in {plan.schemas[0]} has changed since the restore' USING HINT = 'Restore again.';"
+    yield "END IF;"
+
+
+def _definitions(plan: MoveBack) -> Iterator[str]:
+    yield from _statements(_steps(plan, "parent"))
+    yield from _statements(_steps(plan, "definition"))
+    if refreshes := _steps(plan, "refresh"):
+        yield f"PERFORM set_config('search_path', {_literal(plan.search_path)}, true);"
+        yield from _statements(refreshes)
+        yield "SET LOCAL search_path = pg_catalog;"
+
+
+def _key(step: Step) -> str:
+    addition, *comment = step.statements
+    name, source, target = map(_literal, (str(step.name), *step.tables))
+    return f"({name}, {source}, {target}, {_literal(addition)}, {_literal(''.join(comment))}),"
+
+
+def _grants(plan: MoveBack) -> Iterator[str]:
+    for grantor, steps in groupby(_steps(plan, "revoke", "grant"), lambda step: step.grantor or plan.owner):
+        yield f"PERFORM set_config('role', {_literal(grantor)}, true);"
+        for step in steps:
+            if step.stage == "revoke":
+                yield f"EXECUTE {_literal(step.statements[0])} || everyone;"
+            else:
+                yield from _statements([step])
+
+
+def _steps(plan: MoveBack, *stages: str) -> list[Step]:
+    return [step for step in plan.steps if step.stage in stages]
+
+
+def _statements(steps: Sequence[Step]) -> list[str]:
+    return [_execute(statement) for step in steps for statement in step.statements]
+
+
+def _block(depth: int, statements: Iterable[str]) -> str:
+    """Indents only the first line of each statement: the others may be inside a name or a string."""
+    return "\n".join("    " * depth + statement for statement in statements)
+
+
+def _execute(statement: str) -> str:
+    return f"EXECUTE {_literal(statement)};"
+
+
+def _identifier(name: str) -> str:
+    """Always in quotes, and without the escapes that `to_regclass` does not read."""
+    return '"{}"'.format(name.replace('"', '""'))
+
+
+def _literal(text: str) -> str:
+    """A string constant that shows the text as it is.
+
+    >>> print(_literal("it's"), _literal("$$ $_"))
+    $$it's$$ $__$$$ $_$__$
+    """
+    quote = _dollar_quote(text)
+    return f"{quote}{text}{quote}"
+
+
+def _dollar_quote(text: str, tag: str = "") -> str:
+    while f"${tag}$" in f"{text}$":
+        tag += "_"
+    return f"${tag}$"

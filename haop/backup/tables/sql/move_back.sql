@@ -1,0 +1,130 @@
+-- Written by haop restore. Moves restored objects back in one transaction: if a statement fails, nothing changes.
+-- To do without an object, delete its EXECUTE statements, or its row in the list of foreign keys.
+{summary}
+\set ON_ERROR_STOP on
+\set QUIET on
+SET client_encoding = UTF8;
+BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
+{settings}
+CREATE SCHEMA {scratch};
+
+CREATE FUNCTION {scratch}.create_objects() RETURNS boolean LANGUAGE plpgsql AS {quote}
+DECLARE
+    key record;
+    each regclass;
+    forced regclass[];
+    detail text;
+    warnings text[] := ARRAY[]::text[];
+BEGIN
+{definitions}
+
+    FOR key IN SELECT * FROM (VALUES
+{keys}
+        (NULL, NULL::regclass, NULL::regclass, NULL, NULL)
+    ) AS keys (name, source, target, addition, comment) WHERE name IS NOT NULL LOOP
+        -- Policies that apply to the owner would hide rows from the check.
+        forced := ARRAY(
+            SELECT oid FROM pg_class WHERE relforcerowsecurity AND pg_has_role(relowner, 'USAGE') AND row_security_active(oid)
+                AND (oid IN (key.source, key.target) OR pg_partition_root(oid) IN (key.source, key.target)));
+        FOREACH each IN ARRAY forced LOOP
+            EXECUTE format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', each);
+        END LOOP;
+        BEGIN
+            EXECUTE format('ALTER TABLE %s %s; %s', key.source, key.addition, key.comment);
+        EXCEPTION WHEN foreign_key_violation THEN
+            GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+            IF current_setting('server_version_num')::int < 180000 AND (SELECT relkind = 'p' FROM pg_class WHERE oid = key.source) THEN
+                FOR each IN SELECT relid FROM pg_partition_tree(key.source) WHERE isleaf LOOP
+                    EXECUTE format('ALTER TABLE %s %s NOT VALID', each, key.addition);
+                END LOOP;
+                warnings := warnings || format(
+                    E'foreign key %s is NOT VALID, and so only on its partitions: %s\n'
+                    'Correct the rows, run VALIDATE CONSTRAINT on each partition, then: ALTER TABLE %s %s;',
+                    key.name, detail, key.source, key.addition);
+            ELSE
+                EXECUTE format('ALTER TABLE %s %s NOT VALID; %s', key.source, key.addition, key.comment);
+                warnings := warnings || format(
+                    E'foreign key %s is NOT VALID: %s\nCorrect the rows, then: ALTER TABLE %s VALIDATE CONSTRAINT %s;',
+                    key.name, detail, key.source, left(key.name, -length(' on ' || key.source)));
+            END IF;
+        END;
+        FOREACH each IN ARRAY forced LOOP
+            EXECUTE format('ALTER TABLE %s FORCE ROW LEVEL SECURITY', each);
+        END LOOP;
+    END LOOP;
+
+{other_tables}
+    FOREACH detail IN ARRAY warnings LOOP
+        RAISE WARNING '%', detail;
+    END LOOP;
+    RETURN true;
+END {quote};
+
+-- That function may call the owner's code, which could leave a SET ROLE with RESET ROLE. PostgreSQL refreshes a materialized
+-- view as its owner, and lets no code change the role or leave anything behind in the session.
+CREATE MATERIALIZED VIEW {scratch}.as_owner AS SELECT {scratch}.create_objects() WITH NO DATA;
+ALTER MATERIALIZED VIEW {scratch}.as_owner OWNER TO {owner};
+GRANT EXECUTE ON FUNCTION {scratch}.create_objects TO {owner};
+
+DO {quote}
+DECLARE
+    subjects text := {subjects};
+    caller text := current_setting('role');
+    everyone text := (SELECT 'PUBLIC, ' || string_agg(quote_ident(rolname), ', ') || ' CASCADE' FROM pg_roles);
+    created text[] := ARRAY[{labels}]::text[];
+    place text;
+    taken text;
+BEGIN
+    FOR attempt IN 1..{attempts} LOOP
+    BEGIN
+        place := (pg_identify_object({address}, 0)).schema;
+        IF place IS NULL THEN
+            RAISE 'this database does not have the restored copy of %', subjects
+                USING HINT = 'Run the command that haop has printed. If the copy was dropped, restore again.';
+        ELSIF place <> '{schema}' AND (cardinality(created) = 0 OR EXISTS (
+            SELECT FROM pg_depend, pg_identify_object(classid, objid, 0)
+            WHERE objid >= 16384 AND type || ' ' || identity = ANY (created)
+        )) THEN
+            RAISE NOTICE 'already moved back, so nothing was changed: %', subjects;
+            RETURN;
+        END IF;
+        taken := (SELECT string_agg(each, ', ') FROM unnest(ARRAY[{relations}]::text[]) AS each WHERE to_regclass(each) IS NOT NULL);
+        IF place = '{schema}' AND taken IS NOT NULL THEN
+            RAISE 'the name is taken: % already exists, so nothing was changed', taken
+                USING HINT = 'Copy the rows that you need from {schema}. Or drop the other table, and run this file again.';
+        END IF;
+{change_of_owner}
+        IF place = '{schema}' THEN  -- else they were moved by hand
+{moves}
+        END IF;
+        REFRESH MATERIALIZED VIEW {scratch}.as_owner;
+
+        -- GRANT calls no code, so SET ROLE is safe here.
+{grants}
+        PERFORM set_config('role', caller, true);
+
+        FOREACH place IN ARRAY string_to_array('{schemas}', ' ') LOOP
+            CONTINUE WHEN to_regnamespace(place) IS NULL;
+            BEGIN
+                EXECUTE format('DROP SCHEMA %I', place);
+            EXCEPTION WHEN dependent_objects_still_exist THEN
+                EXECUTE format('ALTER SCHEMA %I OWNER TO %I', place, {loader});
+                RAISE NOTICE 'the schema % stays, because it has further objects', place;
+            END;
+        END LOOP;
+        RAISE NOTICE 'moved back: %', subjects;
+        RETURN;
+    EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+        -- This releases all locks, so the queries that have queued behind them can run.
+        RAISE NOTICE 'another transaction uses one of the tables (attempt % of {attempts})', attempt;
+        PERFORM pg_sleep(1);
+    END;
+    END LOOP;
+    RAISE 'could not get a lock, so nothing was changed'
+        USING HINT = 'End the long transaction that pg_stat_activity shows, and run this file again.';
+END {quote};
+
+DROP MATERIALIZED VIEW {scratch}.as_owner;
+DROP FUNCTION {scratch}.create_objects;
+DROP SCHEMA {scratch};
+COMMIT;
