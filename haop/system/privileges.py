@@ -14,6 +14,8 @@ from pathlib import Path
 
 from haop.errors import Refused
 
+_CALLER = os.geteuid()
+
 
 @dataclass(frozen=True, slots=True)
 class RunAs:
@@ -109,6 +111,11 @@ def become_owner(folder: Path, *more: Path) -> str | None:
     os.setuid(user.uid)
     os.environ |= {"HOME": pwd.getpwuid(user.uid).pw_dir, "USER": user.name, "LOGNAME": user.name}
     return user.name
+
+
+def switched_user() -> str | None:
+    """The name of the user to whom `become_owner` has switched; None if it has not."""
+    return None if os.geteuid() == _CALLER else pwd.getpwuid(os.geteuid()).pw_name
 
 
 def require_trusted(folder: Path, *names: str) -> None:

@@ -37,6 +37,7 @@ SHOP = f"""
     CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (0) TO (10);
     CREATE TABLE events_2 PARTITION OF events DEFAULT;
     CREATE TABLE remarks (event int REFERENCES events);
+    ALTER TABLE events ADD counter int NOT NULL; ALTER TABLE events ALTER counter ADD GENERATED ALWAYS AS IDENTITY;
     ALTER TABLE events ADD CHECK (id > 0); ALTER TABLE remarks ADD FOREIGN KEY (event) REFERENCES orders NOT VALID;
     INSERT INTO customers VALUES (1); INSERT INTO orders (customer, parent) VALUES (1, NULL), (1, 1);
     INSERT INTO items (of_order) VALUES (2); INSERT INTO events VALUES (1, 1), (11, 2); INSERT INTO remarks VALUES (1);

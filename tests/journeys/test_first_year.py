@@ -45,7 +45,7 @@ def live_a_year(journey, change_of_passwords):
     take_the_stack_down_and_up(journey)
     reboot(journey)
     back_up(journey)
-    restore_a_table(journey, "restore from the new backup")
+    bring_back_a_dropped_table(journey)
     undo(journey)
 
 
@@ -56,9 +56,9 @@ def fail_over(journey):
     assert journey.primary() == "db2"
 
 
-def restore_a_table(journey, name="restore"):
+def restore_a_table(journey):
     run = journey.machine.run
-    with journey.step(name, then=PROTECTED):
+    with journey.step("restore", then=PROTECTED):
         moment = datetime.now().astimezone().isoformat()
         assert run("""haop psql -- -c "DELETE FROM categories WHERE title LIKE 'Before haop %'" """) == "DELETE 100"
         printed = run(f"haop restore --table public.categories --to-time {moment}")
@@ -119,6 +119,26 @@ def back_up(journey):
     """The check proves only the stream of WAL. A base backup logs in anew, to another primary, with new passwords."""
     with journey.step("backup", then=PROTECTED):
         journey.machine.run("haop backup")
+
+
+def bring_back_a_dropped_table(journey):
+    """From the new backup, with three commands and no time. The check finds the later writes to other tables."""
+    run, sql = journey.machine.run, journey.check.sql
+    columns = "user_id, category_id, title, feed_url, site_url, disabled"
+    sql(f"INSERT INTO feeds ({columns}) SELECT user_id, id, 'News', '', '', true FROM categories LIMIT 1")
+    before = dump_schema(journey)
+    with journey.step("dropped table", then=PROTECTED):
+        sql("DROP TABLE feeds CASCADE")
+        (commit,) = re.findall(r"(?m)^ *(\S+) .* dropped public\.feeds", run("haop backup changes"))
+        printed = run(f"haop restore --table public.feeds --before {commit}")
+        run(printed.splitlines()[-1])
+    assert dump_schema(journey) == before
+    assert [feed["title"] for feed in journey.check.client.request("GET", "/v1/feeds")] == ["News"]
+
+
+def dump_schema(journey):
+    dump = journey.machine.run("docker compose exec -T db pg_dump -U miniflux --schema-only")
+    return [line for line in dump.splitlines() if not re.match(r"\\(un)?restrict ", line)]
 
 
 def undo(journey):

@@ -8,11 +8,14 @@ from pathlib import Path
 from haop.backup.tables.move_back import MoveBack
 from haop.errors import Refused
 from haop.project import Project, location
+from haop.system import privileges
 
 
 def psql_command(project: Project, database: str, plan: MoveBack, file: Path) -> str:
     """The command for a shell in the current folder."""
     words = ["haop"]
+    if user := privileges.switched_user():  # `haop psql` refuses root in the project of another user
+        words = ["sudo", "-u", user, "haop"]
     if not _is_found_from_here(project):
         words += ["-C", _from_here(project.root)]
     words.append("psql")

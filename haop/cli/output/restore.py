@@ -97,6 +97,7 @@ def _by_hand(restored: RestoredTables) -> list[str]:
     if (role := restored.owner) in restored.manifest.schemas:
         statements = f"REASSIGN OWNED BY {role} TO <role>; DROP OWNED BY {role}; DROP ROLE {role};"
         lines.append(f"  {role} is a new role without login; to choose the owner:  {statements}")
+        lines.append("  choose the owner only after you have moved the tables back")
     return [*lines, f"  when you have what you need:  DROP SCHEMA {schemas} CASCADE;"]
 
 

@@ -72,6 +72,9 @@ DECLARE
     caller text := current_setting('role');
     everyone text := (SELECT 'PUBLIC, ' || string_agg(quote_ident(rolname), ', ') || ' CASCADE' FROM pg_roles);
     created text[] := ARRAY[{labels}]::text[];
+    is_emptied boolean := EXISTS (  -- by hand: this file would have dropped the schema
+        SELECT FROM pg_namespace AS n WHERE nspname = '{schema}'
+            AND NOT EXISTS (SELECT FROM pg_depend WHERE (refclassid, refobjid) = (n.tableoid, n.oid)));
     place text;
     taken text;
 BEGIN
@@ -81,7 +84,7 @@ BEGIN
         IF place IS NULL THEN
             RAISE 'this database does not have the restored copy of %', subjects
                 USING HINT = 'Run the command that haop has printed. If the copy was dropped, restore again.';
-        ELSIF place <> '{schema}' AND (cardinality(created) = 0 OR EXISTS (
+        ELSIF place <> '{schema}' AND (cardinality(created) = 0 AND NOT is_emptied OR EXISTS (
             SELECT FROM pg_depend, pg_identify_object(classid, objid, 0)
             WHERE objid >= 16384 AND type || ' ' || identity = ANY (created)
         )) THEN
