@@ -243,7 +243,10 @@ class Recovery:
                 self._warn(f"the subscription {names[0]!r} is disabled in the copy")
         if unopened and not self.accept_loss:
             _discard(self.service, node)
-            hint = "it was being dropped then: choose an earlier time; or do without it: --accept-loss"
+            hint = (
+                "it was being dropped then; to find that commit for --before: haop backup changes; "
+                "or do without it: --accept-loss"
+            )
             raise Refused(f"cannot restore {self.route.title}: {'; '.join(unopened)}", hint=hint)
         self.warnings += unopened
 

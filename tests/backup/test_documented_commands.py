@@ -24,6 +24,7 @@ from tests.backup.support import (
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ("backups.md", "restore.md")
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
+COMMIT, SQL_FILE = "0/7A3F120", ".haop/restores/restored_20260131_141500.sql"
 # These need a bucket or an upgrade. Each has its test in this folder.
 ELSEWHERE = {
     "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
@@ -126,10 +127,23 @@ def lose_some_wal(operator):
 
 
 def drop_a_table(operator):
-    operator.note_the_time()
     operator.sql("DROP TABLE orders")
-    printed = operator.follow("restore --table")
-    operator.sql(re.search(r"move it back: +(.*)", printed)[1])
+    listed = operator.follow("backup changes", code=3)  # for the WAL that was lost
+    operator.values[COMMIT] = re.search(r"(\S+) +\S+ +shop +dropped public.orders", listed)[1]
+    assert listed.endswith(f"haop restore --table public.orders --before {operator.values[COMMIT]}\n")
+    operator.values[SQL_FILE] = operator.follow("restore --table").split()[-1]
+    operator.follow("psql -f")
+    assert orders(operator.cluster) == [1, 2]
+
+
+def delete_a_row(operator):
+    operator.sql("DELETE FROM orders WHERE id = 2")
+    assert "deleted" not in operator.follow("backup changes --since", code=3)
+    listed = operator.follow("backup changes --table", code=3)
+    commit = re.search(r"(\S+) +\S+ +shop +deleted 1 row of public.orders", listed)[1]
+    printed = operator.follow("restore --table", answer=commit)
+    restored = re.search(r"(\S+) has 2 rows", printed)[1]
+    operator.sql(f"INSERT INTO orders SELECT * FROM {restored} ON CONFLICT DO NOTHING")
     operator.sql(re.search(r"DROP SCHEMA .*", printed)[0])
     assert orders(operator.cluster) == [1, 2]
 
@@ -204,6 +218,7 @@ def test_documented_backup_commands_work(folder):
             set_up(operator)
             lose_some_wal(operator)
             drop_a_table(operator)
+            delete_a_row(operator)
             restore_to_time(operator)
             use_restore_points(operator)
             lose_the_cluster(operator)

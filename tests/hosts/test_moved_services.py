@@ -1,5 +1,7 @@
 """Backups and the offsite copy go on after `haop move`."""
 
+import json
+
 import pytest
 
 from haop.backup import commands
@@ -36,5 +38,10 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
             newest = take_backup(new)
             await_archived(new)
             assert restored_rows(new, Target()) == {*range(1, 21)}
+            support.sql(new, support.primary_of(new), "DROP TABLE ledger", database="shop")
+            listed = haop("-C", "new", "backup", "changes", "--json")
+            assert listed.code == 0, listed
+            changes = json.loads(listed.out)["changes"]
+            assert [(each["kind"], each["table"]) for each in changes] == [("dropped", "ledger")]
             sync_offsite(new)
             assert newest in {each.id for line in commands.offsite_contents(new) for each in line.repository.backups}

@@ -12,7 +12,7 @@ from tests import support
 from tests.compose.stacks import docker, try_docker
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address
-from tests.releases.versions import FIRST, Version, append, baseline_exit_code, project_of, start
+from tests.releases.versions import CURRENT, FIRST, Version, append, baseline_exit_code, project_of, start
 
 # Scripts select by these values, so they count as public names.
 _NAMING = {".schema", ".drills[].name", ".faults[].fault", ".checks[].check"}
@@ -65,6 +65,9 @@ class Tour:
         if self.version.name != FIRST:
             self.run("restore-point", "pear")
             self.visit("backup list")
+        if self.version is CURRENT:
+            self.run("psql", "-c", "UPDATE fruit SET name = name")
+            self.visit("backup changes", "--table", "fruit")
         for command in ("render --check", "dsn", "drill list", "drill heal", "logs"):
             self.visit(command)
         self.visit("status", code=baseline_exit_code(self.project))

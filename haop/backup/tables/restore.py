@@ -133,7 +133,10 @@ def _advising_an_earlier_time() -> Iterator[None]:
     except NotAtTarget as error:
         if error.hint:
             raise
-        hint = "check the name; if it was dropped before that time, choose an earlier one: haop backup list"
+        hint = (
+            "check the name; if it was dropped before that target, choose an earlier one with --before; "
+            "to find the commit of the drop: haop backup changes"
+        )
         raise HaopError(error.message, hint=hint) from error
 
 
