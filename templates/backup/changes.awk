@@ -4,15 +4,20 @@
 #               watch FILE         and of all that change this file; "new" stands for the files that the WAL creates
 #               catalogue OID      print the records of this system catalogue
 #               file FILE OID      it has this file since a VACUUM FULL
-#               read LSN           the WAL up to here was read
-#               end LSN [SEGMENT]  the end of the valid WAL, and the damaged segment
+#               read LSN MARK      the WAL up to here was read; the random MARK tells this line from a name with newlines
+#               end LSN MARK [SEGMENT damaged|missing]   the end of the valid WAL; without this line the exit code is 1
 #
 # Output:       record XID DATABASE ACTION NUMBER [CATALOGUE OLD-CTID NEW-CTID]
 #               commit LSN TIME XID... / FILENODE...   of a transaction with such records, with the files that it removes
 #               abort XID...
 #               rows LSN TIME FILE/d|u/COUNT...        deleted and updated by a committed transaction
 #               first TIME                             of the first commit
-#               read TIME ..., end TIME ...            as in the input, with the time of the last commit so far
+#               read TIME ..., end TIME ...            as in the input without MARK, with the time of the last commit so far
+#
+# By XID:       counts, keys       its rows by FILE/d|u, and those keys
+#               weight             the sum of its rows, in which a row of a watched file counts as least
+#               previous           the details of its last printed record
+#               created, locked    its new file that is still empty, and the system catalogue that it has locked
 
 function number_after(label, text) {
     match(text, label ":? [0-9]+")
@@ -109,7 +114,7 @@ function end_transaction(committed,  count, at, each, total, recorded, left, key
     }
     if (total >= least) {
         text = ""
-        for (key in sums) text = text " " key "/" sums[key]
+        for (key in sums) text = text " " key sprintf("/%.0f", sums[key])  # mawk would print 2^31 with an exponent
         split("", sums)
         print "rows", position_and_time() text
     }
@@ -151,11 +156,11 @@ function other_record(  file, word) {
     begun = 1
     next
 }
-/^read [0-9A-F]+\/[0-9A-F]+$/ { print "read", time_of(last_commit), $2; fflush() }
-$1 == "end" { ending = $2 " " $3 }
+$1 == "read" && $3 == mark { print "read", time_of(last_commit), $2; fflush() }
+$1 == "end" && $3 == mark { ending = $2 " " $4 " " $5 }
 begun { next }  # the name of a restore point or of a prepared transaction can have several lines
 $1 == "least" { least = $2 + 0 }
 $1 == "watch" { watched[$2] }
 $1 == "catalogue" { catalogues[$2] }
 $1 == "file" { rewritten[$2] = $3 }
-END { if (ending != "") print "end", time_of(last_commit), ending }
+END { if (ending == "") exit 1; print "end", time_of(last_commit), ending }

@@ -27,12 +27,21 @@ changes() {  # LSN, runs as for scan but with commas, a line of changes.awk's in
     {
         printf '%s\n' "$@"
         read_segments changing_records 3>&1
-        echo "end ${end:-$begin} $damaged"
-    } | awk "$changes_program"
+        if [ "$later" ]; then refuse "pg_waldump failed with exit code $later"; fi
+        fault=
+        if [ "$damaged" ]; then
+            fault="$damaged damaged"
+        elif [ "$number" ]; then  # read_segments has stopped at this one: it was pruned meanwhile
+            fault="$(segment_name "$of" "$((number * size))") missing"
+        fi
+        echo "end ${end:-$begin} $work $fault"
+    } | awk -v mark="$work" "$changes_program"
 }
 
 changing_records() {
-    echo "read ${end:-$from}" >&3
-    dump_from "${end:-$from}" -r Heap -r Heap2 -r Transaction -r Standby -r Storage -r Database -r XLOG -r Sequence >&3 || true
-    echo - -
+    status=0
+    echo "read ${end:-$from} $work" >&3
+    dump_from "${end:-$from}" -r Heap -r Heap2 -r Transaction -r Standby -r Storage -r Database -r XLOG -r Sequence >&3 || status=$?
+    if [ "$status" -le 1 ]; then echo - -; return; fi  # 1: the valid WAL has ended
+    echo - - "$status"  # read_segments stores a third word in later, and stops
 }

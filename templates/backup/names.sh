@@ -5,6 +5,7 @@
 #   names/state     its file, timeline and LSN, the LSN of its last check, and when the next check is due
 
 lists=$repository/names
+longest_pause=600  # seconds
 
 names() {  # record; or print, and a time as in a backup's ID
     recorded=yes
@@ -27,11 +28,15 @@ forget_names() {  # of this timeline and later ones, whose numbers this cluster 
     done
 }
 
-record_names_if_due() {  # the primary's LSN. Without writes no database is asked
-    read -r _ _ _ checked due 2>/dev/null <"$lists/state" || checked='' due=0
-    if [ "$checked" = "$1" ] || [ "$(date +%s)" -lt "$due" ] 2>/dev/null; then return; fi
-    record_names || true
-}
+# A subshell, because arithmetic on a damaged state ends the shell; the names are then recorded.
+names_can_wait() (  # the primary's timeline and flushed LSN
+    exec 2>/dev/null
+    read -r _ of _ checked due <"$lists/state" || exit 1
+    # Without writes no database is asked. The LSN of a check can be ahead of the flushed one.
+    if [ "$of" = "$1" ] && [ "$(position "$2")" -le "$(position "$checked")" ]; then exit 0; fi
+    left=$((due - $(date +%s)))
+    [ "$left" -gt 0 ] && [ "$left" -le "$longest_pause" ]  # with more, the clock was set back
+)
 
 # A failure costs only names, so no caller fails with it.
 record_names() (
@@ -52,7 +57,7 @@ POSITIONS
     [ "$last" ] && store_names || exit 1
     read_clock
     pause=$(((centiseconds - begun) * 2))  # 200 times as long as this took: large catalogues are read less often
-    echo "$file $timeline $listed $first $(($(date +%s) + (pause < 600 ? pause : 600)))" | write_file "$lists/state"
+    echo "$file $timeline $listed $first $(($(date +%s) + (pause < longest_pause ? pause : longest_pause)))" | write_file "$lists/state"
 )
 
 store_names() {  # sets file and listed, for the state
@@ -79,20 +84,21 @@ ask_names() {
     PGOPTIONS="$PGOPTIONS -c statement_timeout=10s -c lock_timeout=1s -c jit=off"
     server=$(conninfo read-write "$HAOP_MONITOR_USER")
     databases=$(maintenance_psql "$server" -F ' ' -v ON_ERROR_STOP=1 -c "$position_sql" -c "$databases_sql" -c "$position_sql") || return 1
-    printf '%s\n' "$databases" | cut -d ' ' -f 1-8
+    printf '%s\n' "$databases" | cut -d ' ' -f 1-8 || return 1  # with a full disk, tend comes here every ten seconds
     printf '%s\n' "$databases" | awk '$8 == "open" { print $9 }' | while read -r octal; do
         name=$(printf '%b.' "$octal")
         if answer=$(PGDATABASE=${name%.} "$(find_psql)" -XAtqw -F ' ' -v ON_ERROR_STOP=1 -d "$server" \
-            -c "$relations_sql" -c "$position_sql" </dev/null); then printf '%s\n' "$answer"; fi
+            -c "$relations_sql" -c "$position_sql" </dev/null); then printf '%s\n' "$answer" || exit 1; fi
     done
 }
 
 position_sql="SELECT 'at', system_identifier, ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::int, lsn
     FROM pg_control_system(), pg_current_wal_insert_lsn() AS lsn"
 
-# A session in a template would delay CREATE DATABASE.
+# A session in a template would delay CREATE DATABASE. A login trigger would run the application's code as the monitoring
+# role, which may not turn it off.
 databases_sql="SELECT 'database', 0, oid, pg_relation_filenode(tableoid), ctid, xmin, encode(bytes, 'hex'),
-    CASE WHEN datistemplate OR NOT datallowconn OR datconnlimit IN (0, -2) THEN 'unused'
+    CASE WHEN datistemplate OR NOT datallowconn OR datconnlimit IN (0, -2) ${login_triggers:+OR dathasloginevt} THEN 'unused'
         WHEN has_database_privilege(oid, 'CONNECT') THEN 'open' ELSE 'closed' END,
     (SELECT string_agg(concat('\\0', byte / 64, byte / 8 % 8, byte % 8), '' ORDER BY at)
         FROM generate_series(0, length(bytes) - 1) AS at, get_byte(bytes, at) AS byte)

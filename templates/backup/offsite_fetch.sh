@@ -3,7 +3,7 @@
 prepare_command() {
     start_keepalive
     state=$(mktemp -d /tmp/haop.XXXXXX)
-    trap 'kill "$ticker"; rm -rf "$state"' EXIT
+    trap 'kill "$ticker" 2>/dev/null || true; rm -rf "$state"' EXIT
 }
 
 refuse_unreadable() { refuse "the offsite store cannot be read: $(rclone_error "$state/errors")"; }

@@ -170,7 +170,7 @@ tend() {  # every ten seconds
     if [ -z "$(find "$repository/slots" -mmin -5 2>/dev/null)" ]; then
         if renew_slots; then touch "$repository/slots"; fi
     fi
-    record_names_if_due "$written"
+    names_can_wait "$timeline" "$written" || record_names || true
     run_schedule
 }
 

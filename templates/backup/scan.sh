@@ -57,7 +57,7 @@ begin_reading() {  # runs: lists their segments in the temporary folder work
     require_unpacker
     work=$(mktemp -d /tmp/haop.XXXXXX)
     trap 'exit 143' INT TERM PIPE
-    trap 'kill "$ticker"; rm -rf "$work"' EXIT
+    trap 'kill "$ticker" 2>/dev/null || true; rm -rf "$work"' EXIT
     printf '%s\n' "$@" | awk -F : 'NF { for (number = $2; number <= $3; number++) printf "%s %.0f\n", $1, number }' >"$work/list"
 }
 

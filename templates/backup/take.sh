@@ -23,7 +23,7 @@ take() {  # prints the new backup's line of list_backups
         id=$(timestamp_ago 0)
     fi
     new=$backups/.$id
-    trap 'kill "$ticker"; rm -rf "$new"' EXIT  # a failed backup must not keep the disk full
+    trap 'kill "$ticker" 2>/dev/null || true; rm -rf "$new"' EXIT  # a failed backup must not keep the disk full
     spaces=$(query_primary "SELECT string_agg(spcname, ', ') FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%'")
     if [ "$spaces" ]; then refuse "tablespaces cannot be backed up ($spaces): move their tables to pg_default"; fi
     parent=$(newest_restorable)

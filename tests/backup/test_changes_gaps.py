@@ -2,11 +2,15 @@
 
 import gzip
 import shutil
+from pathlib import Path
 
 import pytest
 
-from haop.backup.changes import listing, names
+from haop.backup.changes import listing, names, start
 from haop.backup.changes.model import Query
+from haop.backup.service import BackupService
+from haop.errors import HaopError
+from haop.model.lsn import Lsn
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
@@ -142,8 +146,8 @@ def test_rows_are_counted_once_across_batches_and_reading_ends_after_until(share
     assert (summary(changes), found.unread) == ([("deleted", "long", 2000)], [])
 
 
-@pytest.mark.parametrize("harm", ["missing", "damaged"])
-def test_an_unreadable_segment_is_named_and_later_ones_are_read(shared, harm, tmp_path):
+@pytest.mark.parametrize("harm", ["missing", "damaged", "pruned"])
+def test_an_unreadable_segment_is_named_and_later_ones_are_read(shared, harm, tmp_path, monkeypatch):
     for name in ("earlier", "lost", "later"):
         create(shared, name)
     names.record(shared)
@@ -160,6 +164,9 @@ def test_an_unreadable_segment_is_named_and_later_ones_are_read(shared, harm, tm
     run(shared, "CHECKPOINT")
     file = await_compressed(shared, segment)
     content, broken = decompressed(file), file.with_suffix(".gz")
+    if harm == "pruned":  # after the listing has read the repository's contents
+        contents = BackupService.of(shared).read()
+        monkeypatch.setattr(BackupService, "read", lambda _: contents)
     shutil.move(file, tmp_path / "segment")
     if harm == "damaged":
         broken.write_bytes(gzip.compress(content[:100] + b"\xff" * 100 + content[200:], 1))
@@ -173,8 +180,115 @@ def test_an_unreadable_segment_is_named_and_later_ones_are_read(shared, harm, tm
 
     assert summary(changes) == [("dropped", "earlier", None), ("dropped", "later", None)]
     (period,) = found.unread
-    assert period.reason == f"WAL segment {segment} is {harm}"
+    assert period.reason == f"WAL segment {segment} is {harm.replace('pruned', 'missing')}"
     assert since < period.since <= before < after <= period.until <= changes[1].time
+
+
+@pytest.fixture
+def wrap(shared, folder, monkeypatch):
+    """Runs a line of shell before a program of PostgreSQL, in the scripts that the test starts."""
+    runtime = type(shared.runtime)
+    original = runtime._program
+
+    def install(name, line):
+        for file in shared.runtime._bindir.iterdir():
+            (folder / file.name).write_text(f'#!/bin/sh\n{line if file.name == name else ""}\nexec "{file}" "$@"\n')
+            (folder / file.name).chmod(0o755)
+
+        def program(*arguments):
+            argv, environment = original(*arguments)
+            return argv, {**environment, "HAOP_BINDIR": str(folder)}
+
+        monkeypatch.setattr(runtime, "_program", program)
+
+    folder.chmod(0o777)
+    return install
+
+
+@pytest.mark.parametrize("option", ["Heap2", "--stats"])
+def test_a_killed_pg_waldump_is_an_error(shared, wrap, option):
+    since = time_between_commits()
+    run(shared, "CHECKPOINT")
+    wrap("pg_waldump", f"case $* in *{option}*) kill -KILL $$ ;; esac")
+
+    with pytest.raises(HaopError, match="pg_waldump failed"):
+        find(shared, since)
+
+
+def test_an_interrupted_listing_removes_its_segments(shared, wrap, folder):
+    since = time_between_commits()
+    run(shared, "CHECKPOINT")
+    wrap("pg_waldump", f'case $* in *Heap2*) echo "$*" >"{folder}/arguments"; kill 0 ;; esac')
+
+    with pytest.raises(HaopError):
+        find(shared, since)
+
+    arguments = (folder / "arguments").read_text().split()
+    assert not Path(arguments[arguments.index("--path") + 1]).exists()
+
+
+def test_recording_fires_no_login_trigger(shared):
+    if shared.project.spec.postgres < 17:
+        pytest.skip("login triggers need PostgreSQL 17")
+    run(shared, "CREATE DATABASE audited")
+    run(
+        shared,
+        "CREATE TABLE public.logins (who name);"
+        "CREATE FUNCTION public.audit() RETURNS event_trigger SECURITY DEFINER LANGUAGE plpgsql"
+        "  AS 'BEGIN INSERT INTO public.logins VALUES (session_user); END';"
+        "CREATE EVENT TRIGGER audit ON login EXECUTE FUNCTION public.audit()",
+        database="audited",
+    )
+
+    names.record(shared)
+
+    assert run(shared, "SELECT who FROM public.logins WHERE who <> session_user", database="audited") == []
+
+
+@pytest.mark.parametrize(("is_idle", "due"), [(True, "0"), (False, "99999999999"), (False, "1(")])
+def test_names_are_recorded_only_after_writes_and_despite_a_wrong_clock(shared, is_idle, due):
+    names.record(shared)
+    state = repository(shared) / "names/state"
+    *last_list, checked, _ = state.read_text().split()
+    if is_idle:  # the position of the check is ahead of the flushed one, as at the beginning of a page
+        checked = str(Lsn(Lsn.parse(checked).position + 2**24))
+    run(shared, "CHECKPOINT")
+    state.write_text(before := " ".join([*last_list, checked, due]) + "\n")
+
+    BackupService.of(shared).run("tend")
+
+    after = state.read_text()
+    names.record(shared)
+    assert (after == before) is is_idle
+
+
+def test_a_full_disk_causes_no_logins_to_databases(shared, wrap, folder):
+    wrap("psql", f'echo "${{PGDATABASE:-}} " >>"{folder}/databases"')
+    names.record(shared)
+    assert (folder / "databases").read_text().split().count("shop") == 1
+    (repository(shared) / "names/.answer").symlink_to("/dev/full")
+
+    names.record(shared)
+
+    assert (folder / "databases").read_text().split().count("shop") == 1
+
+
+def test_newlines_in_the_name_of_a_restore_point_are_ignored(shared):
+    since = time_between_commits()
+    create(shared, "marked")
+    names.record(shared)
+    run(shared, "SELECT pg_create_restore_point('a\nread FFFFFFFFF/0\nend 0/0')", "DROP TABLE public.marked")
+
+    assert summary(find(shared, since)[0]) == [("dropped", "marked", None)]
+
+
+def test_the_arguments_do_not_grow_with_truncations():
+    entries = (f"+ relation 5 20000 1259 (0,1) 700 {b'queue'.hex()} r 2200 {file} 0 0" for file in range(30000, 30100))
+    lists = names.parse(line for entry in entries for line in ("list 1 0/10 changes", entry))
+
+    settings = start.settings(Query(since=time_between_commits(), tables=[("public", "queue")]), lists)
+
+    assert {each for each in settings if "watch" in each} == {"watch new", "watch 5/20000", "watch 5/30000"}
 
 
 def test_a_restore_marks_undone_commits_and_a_stopped_cluster_is_listed(shared, haop):

@@ -138,7 +138,7 @@ class _Search:
             is_first = self._is_kept_backup(wal)
             missing = f"WAL segment {wal.gap} is missing" if wal.gap else None
             if damaged:
-                missing = f"WAL segment {found.name(*damaged)} is damaged"
+                missing = f"WAL segment {found.name(*damaged)} is {reading.fault}"
                 rest = start.starting_at(wal, Lsn((damaged[1] + 1) * found.segment_bytes), found.segment_bytes)
                 runs = [rest, *runs] if rest.segments else runs
             elif end and not runs and history == found.history:
@@ -172,9 +172,13 @@ class _Search:
     def _damage(self, history: History, reading: Reading) -> tuple[int, int] | None:
         """The segment at which reading has ended too early. The last one may have been copied while it was written."""
         found, wal = self._found, reading.wal
-        if not reading.damaged or (wal.limit and reading.end >= wal.limit) or self._has_all_commits(history, reading):
+        if (
+            not reading.unreadable
+            or (wal.limit and reading.end >= wal.limit)
+            or self._has_all_commits(history, reading)
+        ):
             return None
-        return next((key for key in wal.segments if found.name(*key) == reading.damaged), wal.segments[-1])
+        return next((key for key in wal.segments if found.name(*key) == reading.unreadable), wal.segments[-1])
 
     def _is_kept_backup(self, wal: WalRun) -> bool:
         found = self._found

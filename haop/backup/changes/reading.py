@@ -16,7 +16,7 @@ from haop.errors import HaopError
 from haop.model.lsn import Lsn
 
 
-class _Enough(Exception):
+class _PeriodRead(Exception):
     """Ends the script early."""
 
 
@@ -31,7 +31,8 @@ class Reading:
         self.first_commit: datetime | None = None
         self.last_commit: datetime | None = None
         self.end = wal.start
-        self.damaged: str | None = None
+        self.unreadable: str | None = None  # the name of the segment at which reading has ended
+        self.fault = ""  # of that segment: "damaged" or "missing"
         self.is_finished = False  # the end of the WAL, or of the period, was reached
         self._lists, self._until = deque(lists), until
         self._last_list: NameList | None = None
@@ -55,7 +56,7 @@ class Reading:
             if self.end != before:
                 advance(self.end)
 
-        with suppress(_Enough):
+        with suppress(_PeriodRead):
             service.stream(("changes", str(self.wal.start), ",".join(self.wal.runs), *settings), receive)
         if not self.is_finished:
             raise HaopError(f"reading the WAL has stopped at {self.end}", hint="check it: haop backup verify")
@@ -78,9 +79,11 @@ class Reading:
             case ["read", time, lsn]:
                 self._advance(time, lsn)
                 self._stop_after_period()
-            case ["end", time, lsn, *damaged]:
+            case ["end", time, lsn, *unreadable]:
                 self._advance(time, lsn)
-                self.damaged, self.is_finished = "".join(damaged) or None, True
+                self.is_finished = True
+                if unreadable:
+                    self.unreadable, self.fault = unreadable
 
     def _advance(self, time: str, lsn: str) -> None:
         self.last_commit = None if time == "-" else datetime.fromisoformat(time)
@@ -95,7 +98,7 @@ class Reading:
         last = self._last_list
         if not self._lists or (last and max(last.position, last.checked) >= self._past_until):
             self.is_finished = True
-            raise _Enough
+            raise _PeriodRead
 
     def _commit(self, lsn: Lsn, time: datetime, xids: Sequence[str], removed_files: set[int]) -> None:
         if self.wal.limit and lsn >= self.wal.limit:

@@ -70,5 +70,7 @@ def settings(query: Query, lists: Sequence[NameList]) -> Iterator[str]:
     tables = {(each.database, each.oid) for each in relations if each.name in asked}
     while more := {(each.database, each.oid) for each in relations if (each.database, each.parent) in tables} - tables:
         tables |= more
-    files = tables | {(each.database, each.file) for each in relations if (each.database, each.oid) in tables}
+    # "new" covers a table's later files. Each TRUNCATE makes one, and they would not fit on a command line.
+    first_files = {(each.database, each.oid): each.file for each in reversed(relations)}
+    files = tables | {(database, first_files[database, oid]) for database, oid in tables}
     yield from (f"least {FEW_ROWS}", "watch new", *(f"watch {database}/{file}" for database, file in files))
