@@ -70,7 +70,8 @@ def main() -> None:
 
 def create_tables(cluster: Cluster) -> None:
     primary = support.primary_of(cluster)
-    pgbench(cluster.runtime.endpoint(primary), cluster.accounts.application, "--initialize", major=MAJOR)
+    # The wheel's pgbench of PostgreSQL 18 has no TLS.
+    pgbench(cluster.runtime.endpoint(primary), cluster.accounts.application, "--initialize", major=15)
     with support.connect(cluster, primary, cluster.accounts.application) as link:
         for name in ("imports", *(f"other_{number}" for number in range(_TABLES))):
             link.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, state int, body text)")

@@ -111,10 +111,11 @@ def names_for_filter(history):
 
 
 def lines_of_table(history, name):
-    """Of each table that ever had the name, and the drop of its database."""
+    """Of each table that ever had the name and of its partitions, and the drop of its database."""
     lines = []
     for entry in history.ledger:
         oids = {oid for database, oid in history.holders[name] if database == entry.database_oid}
+        family = {table.oid for table in entry.tables.values() if oids & {table.oid, table.root}}
         if oids:
-            lines += [line for line in entry.lines(oids) if line.oid in oids or line.kind == "dropped-database"]
+            lines += [line for line in entry.lines(oids) if line.oid in family or line.kind == "dropped-database"]
     return lines
