@@ -313,10 +313,11 @@ audit() {
         echo damaged
     fi
     owner=haop_reader_$$  # not the superuser: see table
-    psql_in_copy -d "$1" -v reader="$owner" >&2 <<'SQL'
+    export PGDATABASE="$1"  # an option would take a name with "=" for a connection string
+    psql_in_copy -v reader="$owner" >&2 <<'SQL'
 CREATE ROLE :"reader" LOGIN;
 GRANT pg_read_all_data TO :"reader";
 SELECT format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), :'reader') \gexec
 SQL
-    as_owner -d "$1" -c "$2"
+    as_owner -c "$2"
 }
