@@ -33,8 +33,32 @@ function file_of(text) {
 
 function record(file, action, more,  part) {
     split(file, part, "/")
+    if ((part[1] in unowned) && !(xid in previous)) adopt_file(part[1], file, action " " more)
     print "record", xid, part[1], action, part[2], more
     previous[xid] = more
+}
+
+function file_at(path) {
+    sub(/^global/, "0", path)
+    sub(/_init$/, "", path)
+    match(path, /[0-9]+\/[0-9]+$/)
+    return substr(path, RSTART)
+}
+
+function create_file(file) {
+    record(file, "create")
+    created[xid] = file
+    if ("new" in watched) watched[file]
+    if (xid in locked) { rewritten[file] = locked[xid]; delete locked[xid] }
+}
+
+# A transaction or savepoint that begins by creating a file has no ID yet. It gets one with its next record: the lock of
+# a new index, the type of a new table, or the row in pg_class of a table that it truncates under an earlier lock.
+function adopt_file(database, subject, change,  file) {
+    file = unowned[database]
+    if (subject != file && change !~ /^(insert 1247|update 1259) /) return
+    delete unowned[database]
+    create_file(file)
 }
 
 function catalogue_of(file,  number) {
@@ -126,15 +150,11 @@ function other_record(  file, word) {
         record(word[5] "/" word[7], "lock")
         if (word[7] in catalogues) locked[xid] = word[7]
     } else if (/^rmgr: Storage/ && word[1] == "CREATE" && word[2] !~ /_(fsm|vm)$/) {
-        file = word[2]
-        sub(/^global/, "0", file)
-        match(file, /[0-9]+\/[0-9]+(_init)?$/)
-        file = substr(file, RSTART)
-        sub(/_init/, "", file)
-        record(file, "create")
-        created[xid] = file
-        if ("new" in watched) watched[file]
-        if (xid in locked) { rewritten[file] = locked[xid]; delete locked[xid] }
+        file = file_at(word[2])
+        if (xid == "0") unowned[substr(file, 1, index(file, "/") - 1)] = file
+        else create_file(file)
+    } else if (/^rmgr: Storage/ && word[1] == "TRUNCATE") {
+        if (xid in previous) record(file_at(word[2]), "truncate")
     } else if (/^rmgr: Database/ && word[1] == "DROP") {
         record("0/" file_of(word[3]), "drop-database")
     } else if ((word[1] == "FPI" || word[1] == "LOG") && (xid in created)) {
@@ -152,7 +172,7 @@ function other_record(  file, word) {
     xid = plain
     if (/^rmgr: Heap/) { if (desc ~ /^(HOT_UPDATE|UPDATE|INSERT|DELETE|MULTI_INSERT)/) heap_record() }
     else if (/^rmgr: Transaction/) { if (desc ~ /^(COMMIT|ABORT)/) end_transaction(desc ~ /^C/) }
-    else if (xid != "0") other_record()
+    else if (xid != "0" || /^rmgr: Storage/) other_record()
     begun = 1
     next
 }

@@ -2,7 +2,7 @@
 
 CREATE TABLE       creates a file, and inserts into pg_type and pg_class; a temporary table has no file in the WAL
 DROP TABLE         deletes from pg_type, from pg_attribute, and then from pg_class
-TRUNCATE           creates a file, and updates pg_class
+TRUNCATE           creates a file, and updates pg_class; a file of the same transaction is truncated in place
 REINDEX            does the same, and fills the file; so does the restart of a sequence
 VACUUM FULL        creates a table, updates both rows of pg_class to swap the files, and drops the new table
 ADD COLUMN         inserts into pg_attribute, and updates pg_class right afterwards
@@ -140,6 +140,8 @@ class Interpreter:
             self._new_file = None
             if row := effects.emptied.pop(number, None):
                 row.is_table = False
+        elif record.action == "truncate" and self._catalogue.files.get(number) in effects.rewritten:
+            effects.emptied[number] = self._catalogue.files[number]
         elif record.action == "drop-database":
             effects.dropped_database = number
 

@@ -81,6 +81,19 @@ def migration(history, database):
                     rng.choice(MISTAKES)(session, any_table(session))
 
 
+def truncate_locked_table(history, database):
+    """In a savepoint the new file's record has no transaction ID; after a rewrite there is no new file."""
+    table = _committed_table(history, database)
+    with history.transaction(database) as session:
+        statements.lock_rows(session, table)
+        with session.savepoint(released=True):
+            statements.truncate(session, table)
+        statements.delete_many(session, table)
+    with history.transaction(database) as session:
+        statements.change_type(session, table)
+        statements.truncate(session, table)
+
+
 def rollback(history, database):
     session = history.session(database)
     session.run("BEGIN")
@@ -255,5 +268,5 @@ _COMMANDS = ("VACUUM FULL {}", "VACUUM FULL", "REINDEX TABLE {}", "REINDEX TABLE
 STEPS = (
     rollback, many_savepoints, two_phases, long_transaction, threshold, attach_and_detach, drop_schema, temporary_table,
     view, materialized_view, sequence, index, vacuum_empty_table, unrecorded_name, rename_database, swap_databases,
-    drop_database, *(partial(maintenance, command=command) for command in _COMMANDS),
+    drop_database, truncate_locked_table, *(partial(maintenance, command=command) for command in _COMMANDS),
 )  # fmt: skip
