@@ -39,6 +39,7 @@ names_can_wait() (  # the primary's timeline and flushed LSN
 )
 
 # A failure costs only names, so no caller fails with it.
+# shellcheck disable=SC2030 # store_names runs in this subshell
 record_names() (
     exec 2>/dev/null
     [ -f "$repository/system_identifier" ] && [ ! -f "$conflict" ] && mkdir -p "$lists" || exit 1
@@ -60,6 +61,7 @@ POSITIONS
     echo "$file $timeline $listed $first $(($(date +%s) + (pause < longest_pause ? pause : longest_pause)))" | write_file "$lists/state"
 )
 
+# shellcheck disable=SC2031 # it runs in the subshell of record_names
 store_names() {  # sets file and listed, for the state
     read -r file of listed checked _ <"$lists/state" || file='' of=''
     kind=changes before=$lists/list today=$(timestamp_ago 0)
