@@ -219,6 +219,28 @@ def test_former_owner_gets_the_table_unless_the_loader_has_changed_it(shop: Data
     assert shop.dump() == before
 
 
+def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) -> None:
+    shop.sql("CREATE ROLE temp")
+    replace(shop, role="postgres").create(
+        """
+        CREATE TYPE mood AS ENUM ('calm'); CREATE TABLE rooms (id int PRIMARY KEY);
+        CREATE TABLE guests (mood mood, room int REFERENCES rooms); GRANT SELECT ON guests TO temp, guest;
+        CREATE VIEW calm AS SELECT room FROM guests WHERE mood = 'calm'; CREATE VIEW above AS TABLE calm;
+        CREATE VIEW taken AS SELECT room FROM guests; CREATE VIEW used AS SELECT room FROM guests"""
+    )
+    mistake = """
+        DROP TABLE guests, rooms CASCADE; DROP ROLE temp; ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet';
+        CREATE VIEW taken AS SELECT 1"""
+    printed = shop.restore(mistake, "--table", "guests")
+    assert re.findall("not restored: (.*)", printed) == [
+        "dependent views: public.above, public.calm, public.taken",
+        "foreign keys: guests_room_fkey on public.guests",
+        "grants: public.guests to temp",
+    ]
+    shop.move_back(printed)
+    assert shop.sql("SELECT viewowner FROM pg_views WHERE viewname = 'used'") == [("postgres",)]
+
+
 def test_failure_changes_nothing_and_violated_keys_are_named(shop: Database) -> None:
     shop.create(
         """

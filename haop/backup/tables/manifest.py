@@ -91,7 +91,7 @@ class Step:
     stage: Literal["parent", "definition", "refresh", "key", "other table", "revoke", "grant"]
     statements: Sequence[str]  # the first of a key lacks ALTER TABLE, and a REVOKE lacks the roles
     needs: Sequence[Need]
-    tables: Sequence[str]  # of a key: the referencing and the referenced one
+    tables: Sequence[str]  # the one that the object is a part of; for a key also the referenced one
     grantor: str | None  # of a grant that is not from the owner
 
 

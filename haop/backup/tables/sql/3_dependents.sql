@@ -190,7 +190,7 @@ SELECT d.key, ARRAY(SELECT DISTINCT needed FROM dependencies WHERE needer = d.ke
         UNION SELECT pg_temp.need('CREATE IN ' || home) WHERE home IS NOT NULL
         UNION SELECT pg_temp.need_to_own(relation) WHERE relation IS NOT NULL
     ),
-    array_remove(ARRAY[conrelid, confrelid], NULL)::regclass[]::text[]
+    array_remove(ARRAY[relation, confrelid], NULL)::regclass[]::text[]
 FROM dependents AS d CROSS JOIN pg_identify_object(d.classid, d.objid, subid)
 LEFT JOIN definitions USING (key) LEFT JOIN objects USING (key) LEFT JOIN pg_class ON pg_class.oid = relation
 LEFT JOIN carriers ON carriers.key = pg_temp.key(d.classid, d.objid)
