@@ -45,7 +45,10 @@ def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTable
     lines = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
     if selection.database != spec.database or selection.role:
         lines.append(f"  in the database {selection.database}, owned by {restored.owner}")
-    return Result([*lines, *_contents(restored), *_by_hand(restored)])
+    lines += _contents(restored)
+    if len({table.owner for table, _ in restored.tables if table.asked}) > 1 and not selection.role:
+        lines.append("  to keep their owners, triggers and grants, restore each owner's tables separately")
+    return Result([*lines, *_by_hand(restored)])
 
 
 def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> Result:
