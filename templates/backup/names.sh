@@ -48,7 +48,7 @@ record_names() (
     trap 'rm -f "$lists/.answer" "$lists/.list" "$lists/.file"' EXIT
     read_clock
     begun=$centiseconds
-    ask_names >"$lists/.answer" && sed '/^at /d' "$lists/.answer" | sort >"$lists/.list" || exit 1
+    ask_names 6<&- >"$lists/.answer" && sed '/^at /d' "$lists/.answer" | sort >"$lists/.list" || exit 1
     # The answers must be of one timeline of this repository's cluster.
     read -r timeline first last <<POSITIONS
 $(awk -v cluster="$(cat "$repository/system_identifier")" '
@@ -84,12 +84,13 @@ store_names() {  # sets file and listed, for the state
 
 ask_names() {
     PGOPTIONS="$PGOPTIONS -c statement_timeout=10s -c lock_timeout=1s -c jit=off"
+    psql_runner='timeout 15'  # a frozen backend ignores its timeouts, and must not hold up a backup
     server=$(conninfo read-write "$HAOP_MONITOR_USER")
     databases=$(maintenance_psql "$server" -F ' ' -v ON_ERROR_STOP=1 -c "$position_sql" -c "$databases_sql" -c "$position_sql") || return 1
     printf '%s\n' "$databases" | cut -d ' ' -f 1-8 || return 1  # with a full disk, tend comes here every ten seconds
     printf '%s\n' "$databases" | awk '$8 == "open" { print $9 }' | while read -r octal; do
         name=$(printf '%b.' "$octal")
-        if answer=$(PGDATABASE=${name%.} "$(find_psql)" -XAtqw -F ' ' -v ON_ERROR_STOP=1 -d "$server" \
+        if answer=$(PGDATABASE=${name%.} $psql_runner "$(find_psql)" -XAtqw -F ' ' -v ON_ERROR_STOP=1 -d "$server" \
             -c "$relations_sql" -c "$position_sql" </dev/null); then printf '%s\n' "$answer" || exit 1; fi
     done
 }
@@ -98,9 +99,10 @@ position_sql="SELECT 'at', system_identifier, ('x' || left(pg_walfile_name(lsn),
     FROM pg_control_system(), pg_current_wal_insert_lsn() AS lsn"
 
 # A session in a template would delay CREATE DATABASE. A login trigger would run the application's code as the monitoring
-# role, which may not turn it off.
+# role, which may not turn it off. The last two connections of a CONNECTION LIMIT are left to the application.
 databases_sql="SELECT 'database', 0, oid, pg_relation_filenode(tableoid), ctid, xmin, encode(bytes, 'hex'),
-    CASE WHEN datistemplate OR NOT datallowconn OR datconnlimit IN (0, -2) ${login_triggers:+OR dathasloginevt} THEN 'unused'
+    CASE WHEN datistemplate OR NOT datallowconn OR ${login_triggers:+dathasloginevt OR}
+            (datconnlimit <> -1 AND datconnlimit <= pg_stat_get_db_numbackends(oid) + 2) THEN 'unused'
         WHEN has_database_privilege(oid, 'CONNECT') THEN 'open' ELSE 'closed' END,
     (SELECT string_agg(concat('\\0', byte / 64, byte / 8 % 8, byte % 8), '' ORDER BY at)
         FROM generate_series(0, length(bytes) - 1) AS at, get_byte(bytes, at) AS byte)

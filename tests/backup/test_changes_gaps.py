@@ -120,6 +120,16 @@ def test_a_database_without_connect_has_numbers_and_is_named(shared):
     assert found.closed_databases == ["closed"]
 
 
+def test_the_last_connections_of_a_limit_are_left_to_the_application(shared):
+    run(shared, "CREATE DATABASE limited CONNECTION LIMIT 2")
+    since, oid = time_between_commits(), create(shared, "crowded", database="limited")
+    run(shared, "TRUNCATE public.crowded", database="limited")
+    assert summary(find(shared, since)[0]) == [("truncated", oid, None)]
+
+    run(shared, "ALTER DATABASE limited CONNECTION LIMIT 10")
+    assert summary(find(shared, since)[0]) == [("truncated", "crowded", None)]
+
+
 def test_most_rows_of_a_small_table_count_as_many(shared):
     since = time_between_commits()
     create(shared, "small", rows=200)
