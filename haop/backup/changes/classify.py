@@ -88,8 +88,10 @@ class Classifier:
                 oid, subject = owners[file]
                 if subject and self._tables(subject.database_oid).outlives(oid, lsn.position):
                     sums[subject, kind] += int(rows)
+            # A key may have cascaded from a few rows, without which the many cannot be put back.
+            is_whole = not self._query.tables and any(total >= each.least_rows for (each, _), total in sums.items())
             for (subject, kind), total in sums.items():
-                if total >= subject.least_rows:
+                if total >= subject.least_rows or (is_whole and subject.oid):
                     moment = datetime.fromisoformat(time.decode())
                     if place := self._locate(lsn, moment):
                         yield _change(place, moment, _KINDS[kind], subject, total)

@@ -85,7 +85,8 @@ class Entry:
         ]
 
     def mistakes(self):
-        return [line for line in self.lines() if line.rows is None or self._is_many(line.rows)]
+        has_many = any(line.rows and self._is_many(line.rows) for line in self.lines())
+        return [line for line in self.lines() if line.rows is None or has_many]
 
     def _is_many(self, rows):
         assert self.many or not FEW_ROWS <= rows < MANY_ROWS, "the line would depend on the timing of autovacuum"

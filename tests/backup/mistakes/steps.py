@@ -141,6 +141,17 @@ def threshold(history, database):
     for statement, rows in ((statements.update, many - 1), (statements.delete, many)):
         with history.transaction(database, many=many) as session:
             statement(session, table, f"id <= {rows}")
+    _few_rows_beside_many(history, database)
+
+
+def _few_rows_beside_many(history, database):
+    """As with a cascading key."""
+    with history.transaction(database) as session:
+        parent, child = statements.create_table(session, rows=3), statements.create_table(session)
+    history.record_names()
+    with history.transaction(database) as session:
+        statements.delete(session, parent, "id = 1")
+        statements.delete(session, child, "true")
 
 
 def attach_and_detach(history, database):
