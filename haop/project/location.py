@@ -46,8 +46,10 @@ def find(start: Path) -> Path:
             hint=f"write it again: haop join {shlex.quote(str(lost))}",
         )
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
-    if any(start.glob("*compose*.y*ml")):
+    if _has_compose_file(start):
         hint = Hint(f"{hint}; for an adopted service: haop adopt SERVICE", "adopt", includes=[hint])
+    elif application := next(filter(adopted_projects, filter(_has_compose_file, start.parents)), None):
+        hint = f"change to the application's folder: cd {shlex.quote(str(application))}"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)
 
 
@@ -56,6 +58,10 @@ def adopted_projects(application: Path) -> list[Path]:
     traces = (f"{STACK}/{GUEST_CLIENT}", f"{STATE}/secrets/endpoint/passfile")  # a checkout leaves the second
     guests = (each for each in application.glob("*/") if any(os.path.isfile(each / name) for name in traces))  # noqa: PTH113 - it never raises
     return [*filter(is_project, guests)]
+
+
+def _has_compose_file(folder: Path) -> bool:
+    return any(folder.glob("*compose*.y*ml"))
 
 
 def _named_by_compose_files(application: Path) -> Iterator[Path]:

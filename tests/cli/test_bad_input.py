@@ -123,6 +123,15 @@ def test_command_outside_a_project_is_refused(refused: Refusals, command: tuple[
 
 
 @pytest.mark.quick
+def test_subfolder_of_an_adopted_application_leads_to_its_folder(refused: Refusals, folder: Path) -> None:
+    for name in ("compose.yaml", "src/main.py", "app-ha/haop.toml", "app-ha/stack/endpoint/client.sh"):
+        file = folder / "app" / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+    refused("-C", "app/src", "status", says=("change to the application's folder: cd ",))
+
+
+@pytest.mark.quick
 def test_missing_project_folder_is_refused(refused: Refusals) -> None:
     refused("-C", "nowhere", "status", says=("folder nowhere does not exist",))
 
