@@ -87,7 +87,7 @@ def test_screen_ends_with_the_command_for_the_last_large_change(archive, changes
         " 0/8000000   14:02:11   shop      updated 1 row of public.orders",
         "",
         "to get the data from before a commit, in a new schema:",
-        "  haop restore --table public.customers --before 0/7B90D48",
+        "  haop -C shop restore --table public.customers --before 0/7B90D48",
     ]
 
 
@@ -132,7 +132,7 @@ def test_next_command_restores_all_tables_of_the_commit_with_odd_names(archive, 
     assert [line.isprintable() for line in lines] == [True] * 6
     assert parse_table_name(lines[1].partition(" dropped ")[2]) == tables[0]
     words = subprocess.check_output(("bash", "-c", f"printf '%s\\0' {lines[-1]}"), text=True).split("\0")
-    assert haop("-C", "shop", *words[1:-1]).code == 0
+    assert haop(*words[1:-1]).code == 0
     assert archive.restores == [(commit, name, tables)]
 
 
@@ -149,7 +149,13 @@ def test_change_without_a_table_name_leads_to_a_copy(archive, changes, values, t
     out = changes().out
     assert text in out
     assert ("a number stands for" in out) == ("kind" not in values)
-    assert out.endswith("  haop copy ../before-7a3f120 --before 0/7A3F120\n")
+    assert out.endswith("  haop -C shop copy ../before-7a3f120 --before 0/7A3F120\n")
+
+
+def test_change_without_a_name_is_restored_under_the_given_name(archive, changes):
+    archive.changes = [replace(DROP, table=None)]
+    out = changes("--table", "orders").out
+    assert out.endswith("  haop -C shop restore --table public.orders --before 0/7A3F120\n")
 
 
 @pytest.mark.parametrize(("is_before_archive", "code"), [(True, 0), (False, 3)])
@@ -193,7 +199,8 @@ def test_json_has_every_change(archive, changes):
 
 
 def print_listing(changes, *, as_json=False):
-    show(listed(Query(since=NOW), Listing(changes=iter(changes), unread=(), unknown_names=()), "shop"), as_json)
+    listing = Listing(changes=iter(changes), unread=(), unknown_names=())
+    show(listed(Query(since=NOW), listing, "shop", "haop"), as_json)
 
 
 def test_long_line_fits_80_columns():

@@ -16,9 +16,7 @@ def psql_command(project: Project, database: str, plan: MoveBack, file: Path) ->
     words = ["haop"]
     if user := privileges.switched_user():  # `haop psql` refuses root in the project of another user
         words = ["sudo", "-u", user, "haop"]
-    if not _is_found_from_here(project):
-        words += ["-C", _from_here(project.root)]
-    words.append("psql")
+    words += [*folder_option(project), "psql"]
     role = None
     if plan.needs_superuser:
         words.append("--superuser")
@@ -30,10 +28,12 @@ def psql_command(project: Project, database: str, plan: MoveBack, file: Path) ->
     return shlex.join([*words, "-f", _from_here(file)])
 
 
-def _is_found_from_here(project: Project) -> bool:
+def folder_option(project: Project) -> list[str]:
+    """The option -C, unless haop finds this project from the current folder."""
     with suppress(Refused, OSError):
-        return location.find(Path.cwd()) == project.root
-    return False
+        if location.find(Path.cwd()) == project.root:
+            return []
+    return ["-C", _from_here(project.root)]
 
 
 def _from_here(path: Path) -> str:

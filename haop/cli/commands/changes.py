@@ -1,5 +1,6 @@
 """backup changes: the transactions that may have been mistakes."""
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
@@ -52,6 +53,7 @@ def changes(
       haop restore --table public.orders --before 0/7A3F120
     """
     from haop.backup.changes.listing import find
+    from haop.backup.tables.command import folder_option
     from haop.cli.output import changes as results
 
     query = _parse_query(since, until, database, table or ())
@@ -59,7 +61,8 @@ def changes(
     with find(cluster, query, Terminal()) as listing:
         for name in listing.closed_databases:
             results.warn_of_closed(name, cluster.project.secrets().monitor_user)
-        show(results.listed(query, _with_names_checked(listing), cluster.project.spec.database), as_json)
+        haop = shlex.join(["haop", *folder_option(cluster.project)])
+        show(results.listed(query, _with_names_checked(listing), cluster.project.spec.database, haop), as_json)
 
 
 def _parse_query(since: str | None, until: str | None, database: str | None, tables: Sequence[str]) -> "Query":

@@ -35,10 +35,11 @@ NUMBER_NOTE = (
 _table_name = lru_cache(maxsize=4096)(format_table_name)
 
 
-def listed(query: Query, listing: Listing, default_database: str) -> Result:
-    """`default_database` is that of `haop restore --table` without --database."""
+def listed(query: Query, listing: Listing, default_database: str, haop: str) -> Result:
+    """`default_database` is that of `haop restore --table` without --database; `haop` begins a printed command."""
     is_complete = all(period.is_before_archive for period in listing.unread)
-    return Result(_text(query, listing, default_database), partial(_document, query, listing), 0 if is_complete else 3)
+    text = _text(query, listing, default_database, haop)
+    return Result(text, partial(_document, query, listing), 0 if is_complete else 3)
 
 
 def table(changes: Iterable[Change], *, numbered: bool = False) -> Iterator[str]:
@@ -108,7 +109,7 @@ class _Seen:
             yield change
 
 
-def _text(query: Query, listing: Listing, default_database: str) -> Iterator[Part]:
+def _text(query: Query, listing: Listing, default_database: str, haop: str) -> Iterator[Part]:
     seen = _Seen()
     lines = table(seen.watch(listing.changes))
     while batch := [*islice(lines, _BATCH)]:
@@ -120,11 +121,11 @@ def _text(query: Query, listing: Listing, default_database: str) -> Iterator[Par
     for period in listing.unread:
         yield _unread(period) if period.is_before_archive else partial(warn_of_unread, period)
     if seen.has_numbers:
-        yield NUMBER_NOTE
+        yield f"{NUMBER_NOTE}; if you know the name, restore it as usual"
     if seen.suspect:
-        for purpose, command in _next_steps(seen.suspect, default_database):
+        for purpose, arguments in _next_steps(seen.suspect, query, default_database):
             yield f"{purpose}:"
-            yield verbatim(f"  {command}")
+            yield verbatim(f"  {haop} {arguments}")
 
 
 def _nothing_found(query: Query, unread: Sequence[Unread]) -> Iterator[str]:
@@ -140,18 +141,18 @@ def _nothing_found(query: Query, unread: Sequence[Unread]) -> Iterator[str]:
         yield "to look further back, give an earlier time or a greater age with --since"
 
 
-def _next_steps(changes: Sequence[Change], default_database: str) -> Iterator[tuple[str, str]]:
-    """The purpose and the command of each way back to the state before one commit."""
+def _next_steps(changes: Sequence[Change], query: Query, default_database: str) -> Iterator[tuple[str, str]]:
+    """The purpose and the arguments of each way back to the state before one commit."""
     first = changes[0]
     before = f"--before {first.commit}"
-    copy = f"haop copy ../before-{first.commit.lsn.position:x} {before}"
-    tables = dict.fromkeys(each.table for each in changes if each.table)
+    copy = f"copy ../before-{first.commit.lsn.position:x} {before}"
+    tables = dict.fromkeys(each.table for each in changes if each.table) or query.tables
     if first.kind is Kind.DROPPED_DATABASE:
-        yield "to take the whole cluster back, which removes all later writes", f"haop restore {before}"
+        yield "to take the whole cluster back, which removes all later writes", f"restore {before}"
         yield "to get the dropped database in a new cluster beside this one", copy
     elif tables and first.database:
         options = table_options(tables, first.database, default_database)
-        yield "to get the data from before a commit, in a new schema", f"haop restore {options} {before}"
+        yield "to get the data from before a commit, in a new schema", f"restore {options} {before}"
     else:
         yield "to get the data from before a commit, with their names, in a new cluster", copy
 
