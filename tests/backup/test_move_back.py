@@ -12,11 +12,15 @@ from dataclasses import dataclass, replace
 import pytest
 
 from haop.cluster import Cluster
+from haop.operations.up import up
 from haop.postgres.binaries import installation
+from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, take_backup
 from tests.conftest import MAJORS, require
+from tests.support import Quiet
+from tests.tiers.versions import NEWEST, OLDEST
 
 ODD = '"o\'dd\n\\echo :USER $$ $body$ {0} %s ""é$"'
 SHOP = f"""
@@ -152,6 +156,9 @@ def new_database(cluster: Cluster, name: str, owner: str) -> Database:
     return Database(cluster, name, owner)
 
 
+@pytest.mark.parametrize(
+    "shared", [OLDEST, pytest.param(NEWEST, marks=pytest.mark.ci)], ids="pg{}".format, indirect=True, scope="module"
+)
 def test_tables_and_partitions_return_with_an_equal_dump(shop: Database) -> None:
     shop.create(SHOP)
     mistake = f"DROP TABLE orders, {ODD} CASCADE; DROP FUNCTION audit; INSERT INTO customers VALUES (2)"
@@ -217,6 +224,8 @@ def test_former_owner_gets_the_table_unless_the_loader_has_changed_it(shop: Data
     shop.create(f"ALTER TABLE {restored} ALTER parent DROP DEFAULT")
     assert set(re.findall("ran as (.*)", shop.move_back(printed))) == {"clerk"}
     assert shop.dump() == before
+    # Another role's functions would keep the schema out of the search path of other tests.
+    shop.sql("DROP FUNCTION public.as_clerk CASCADE; DROP TYPE public.span CASCADE")
 
 
 def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) -> None:
@@ -283,3 +292,87 @@ def test_move_by_hand_is_completed_without_stalling_writes(shop: Database) -> No
         shop.create("SET lock_timeout = '5s'; INSERT INTO teams DEFAULT VALUES")
     assert "attempt 1 of" in moving.result()
     assert shop.dump() == before
+
+
+def test_lists_of_varchar_keep_their_spelling(shop: Database) -> None:
+    text = "(ARRAY[1::character varying])::text[]"
+    shop.create(
+        f"""
+        CREATE FUNCTION sample() RETURNS text[] LANGUAGE sql AS $$ SELECT {text} /* it's */ $$;
+        CREATE TABLE jobs (state varchar(9) CHECK (state IN ('it''s', '--')), "{text}" text[] DEFAULT sample())
+            PARTITION BY LIST (state);
+        CREATE TABLE "job's" PARTITION OF jobs DEFAULT; CREATE INDEX ON jobs (state) WHERE state NOT IN ('$$', '\\');
+        CREATE VIEW due AS SELECT '{text}' AS text FROM jobs WHERE state IN ('a', 'b');
+        CREATE POLICY due ON jobs USING (state IN ('a', 'b'))"""
+    )
+    shop.assert_returns_whole('DROP TABLE "job\'s"', "--table", '"job\'s"')
+    shop.assert_returns_whole("DROP TABLE jobs CASCADE; DROP FUNCTION sample", "--table", "jobs")
+
+
+def test_enum_with_added_values_is_reused(shop: Database) -> None:
+    shop.create(
+        """
+        CREATE TYPE size AS ENUM ('s', 'l'); CREATE TYPE side AS ENUM ('in', 'out');
+        CREATE TABLE shirts (size size, side side); INSERT INTO shirts VALUES ('l', 'in');
+        CREATE VIEW large AS SELECT size FROM shirts WHERE size > 's'"""
+    )
+    mistake = """
+        DROP TABLE shirts CASCADE; ALTER TYPE size ADD VALUE 'm' BEFORE 'l'; ALTER TYPE size ADD VALUE 'xl';
+        DROP TYPE side; CREATE TYPE side AS ENUM ('out', 'in')"""
+    printed = shop.restore(mistake, "--table", "shirts")
+    assert re.findall("also restored: (.*)", printed) == ["type public.side"]
+    shop.move_back(printed)
+    shop.create("INSERT INTO shirts VALUES ('m')")
+    assert shop.sql("TABLE public.large ORDER BY 1") == [("m",), ("l",)]
+
+
+def test_definitions_with_invalid_bytes_are_listed(shared: Cluster) -> None:
+    support.sql(shared, "db1", "CREATE DATABASE legacy OWNER clerk TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'")
+    legacy = Database(shared, "legacy", "clerk")
+    legacy.create(
+        r"""
+        CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS E'BEGIN RETURN NEW; END -- caf\xe9';
+        CREATE TABLE menu (dish text); CREATE TRIGGER stamp AFTER INSERT ON menu EXECUTE FUNCTION stamp();
+        CREATE VIEW latin AS SELECT FROM menu WHERE dish = E'caf\xe9';
+        CREATE VIEW utf AS SELECT FROM menu WHERE dish = 'café'"""
+    )
+    printed = legacy.restore("DROP TABLE menu CASCADE", "--table", "menu")
+    assert re.findall("not restored: (.*)", printed) == ["dependent views: public.latin"]
+    legacy.move_back(printed)
+    assert legacy.sql("SELECT count(*) FROM pg_trigger") == [(1,)]
+
+
+def test_functions_and_operators_are_found_in_a_safe_search_path(shop: Database) -> None:
+    shop.create(
+        """
+        CREATE SCHEMA addons; CREATE EXTENSION citext SCHEMA addons; SET search_path = public, addons;
+        CREATE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower($1)';
+        CREATE FUNCTION slug(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower($1)';
+        CREATE TABLE authors (id int PRIMARY KEY, name citext); CREATE INDEX ON authors (slug(name));
+        CREATE OR REPLACE FUNCTION slug(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT plain($1)';
+        CREATE TABLE essays (author int REFERENCES authors); CREATE TABLE ddl (tag text);
+        CREATE MATERIALIZED VIEW signed AS SELECT nullif(author::text::citext, 'nobody') FROM essays"""
+    )
+    shop.sql(
+        """
+        CREATE FUNCTION public.log() RETURNS event_trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO ddl VALUES (tg_tag); END';
+        CREATE EVENT TRIGGER log ON ddl_command_end EXECUTE FUNCTION public.log()"""
+    )
+    try:
+        shop.assert_returns_whole("DROP TABLE essays CASCADE", "--table", "essays")
+    finally:
+        shop.sql("DROP EVENT TRIGGER log")
+    printed = shop.restore("DROP TABLE essays CASCADE; GRANT CREATE ON SCHEMA addons TO PUBLIC", "--table", "essays")
+    assert re.findall("not restored: (.*)", printed) == ["dependent views: public.signed"]
+
+
+def test_named_role_moves_its_table_back(shop: Database) -> None:
+    for name, line in {"haop.toml": '[[roles]]\nname = "reports"', ".env": "ROLE_REPORTS_PASSWORD=its-own"}.items():
+        with (shop.cluster.project.root / name).open("a") as file:
+            file.write(f"\n{line}\n")
+    up(Cluster.of(load_folder(shop.cluster.project.root)), Quiet())
+    shop.sql("GRANT CONNECT, CREATE ON DATABASE shop TO reports; CREATE SCHEMA reports AUTHORIZATION reports")
+    replace(shop, role="reports").create("CREATE TABLE reports.a (n serial); CREATE VIEW reports.b AS TABLE reports.a")
+    printed = shop.assert_returns_whole("DROP TABLE reports.a CASCADE", "--table", "reports.a", "-U", "reports")
+    assert " psql -U reports -d shop -f " in printed

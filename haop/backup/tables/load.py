@@ -10,6 +10,7 @@ import psycopg
 from psycopg import sql
 
 from haop.backup.tables.manifest import RELATIONS, Item, Manifest, TableDump
+from haop.backup.tables.spelling import keep_varchar_lists
 from haop.errors import HaopError
 from haop.model.service import Endpoint
 from haop.postgres import roles as scram
@@ -124,7 +125,7 @@ def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
             _create_extension(link, name, schema)
         former = _FormerNames(link, manifest, loader.owner)
         former.provide()  # a constant in a default is checked against its domain
-        link.execute(dump.before.replace(_EMPTY_PATH, b"", 1))
+        _run_section(link, dump.before)
         for each in manifest.objects:
             _limit_rights(link, each, loader.owner)
         former.provide()
@@ -133,7 +134,7 @@ def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
         dump.finish()
         for statement in manifest.sequences:
             link.execute(statement.encode())
-        link.execute(dump.after.replace(_EMPTY_PATH, b"", 1))
+        _run_section(link, dump.after)
         former.remove()
         link.execute("SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL jit = off")
         ((checksum,),) = link.execute(checksum_query(manifest.schemas))
@@ -194,6 +195,11 @@ def _create_schema(link: BoundedConnection, name: str) -> bool:
         return False
     link.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(name)))
     return True
+
+
+def _run_section(link: BoundedConnection, section: bytes) -> None:
+    statements = section.replace(_EMPTY_PATH, b"", 1).decode()
+    link.execute(keep_varchar_lists(statements).encode())
 
 
 def _limit_rights(link: BoundedConnection, item: Item, owner: str) -> None:

@@ -11,6 +11,7 @@ from haop.backup.tables.steps import StepChoice, facts_to_check, rights_in
 from haop.errors import HaopError
 from haop.postgres.connection import BoundedConnection, query
 
+_IN_PATH = "PATH "  # with a schema: the fact that it is in the search path
 _ADDRESS = """
     SELECT classid, objid FROM pg_depend, pg_identify_object_as_address(classid, objid, 0)
     WHERE (refclassid, refobjid) = ('pg_namespace'::regclass, %(schema)s::text::regnamespace)
@@ -35,7 +36,7 @@ class MoveBack:
     owner: str  # owns them afterwards; all code runs as this role
     needs_superuser: bool  # as the login
     address: tuple[int, int]  # catalog and OID of the first subject, which tell whether the file has run
-    search_path: str  # for the functions that materialized views call
+    search_path: str  # as SQL; for function bodies, and for operators that a definition cannot qualify
 
 
 def plan(
@@ -46,6 +47,8 @@ def plan(
     asked = {"role": owner, "facts": ["SUPERUSER", *facts_to_check(manifest)]}
     link.execute("SET jit = off")
     facts = {fact for (fact,) in link.execute(query("backup/tables/facts"), asked)}
+    path = _safe_schemas(link, manifest, owner)
+    facts |= {f"{_IN_PATH}{name}" for name in path}
     may_move = all(each.home in moves.new_schemas or rights_in(each.home) <= facts for each in moves.items)
     needs_superuser = not (can_log_in and owner == loader and may_move)
     choice = StepChoice(manifest, moves, facts, owner, can_set_role=needs_superuser or "SUPERUSER" in facts)
@@ -58,7 +61,7 @@ def plan(
         owner=owner,
         needs_superuser=needs_superuser,
         address=_address(link, moves.subjects[0]),
-        search_path=_search_path(link, manifest, owner),
+        search_path=", ".join(["pg_catalog", *path.values()]),
     )
 
 
@@ -82,8 +85,13 @@ def _address(link: BoundedConnection, item: Item) -> tuple[int, int]:
     return found[0], found[1]
 
 
-def _search_path(link: BoundedConnection, manifest: Manifest, owner: str) -> str:
+def _safe_schemas(link: BoundedConnection, manifest: Manifest, owner: str) -> dict[str, str]:
+    """The schemas for the owner's search path, each with its quoted name."""
     unsafe = {name for (name,) in link.execute(_WITH_OTHERS_CODE, [owner])}
-    schemas = [name for name in dict.fromkeys([*manifest.used_schemas, "public"]) if name not in unsafe]
-    ((path,),) = link.execute(query("backup/tables/search_path"), {"schemas": schemas, "owner": owner})
-    return str(path)
+    needed = [fact.removeprefix(_IN_PATH) for fact in facts_to_check(manifest) if fact.startswith(_IN_PATH)]
+    safe = {}
+    for name in [*manifest.used_schemas, "public", *needed]:
+        ((path,),) = link.execute(query("backup/tables/search_path"), {"schemas": [name], "owner": owner})
+        if path and name not in unsafe:
+            safe[name] = path
+    return safe

@@ -6,6 +6,7 @@ from itertools import groupby
 from haop.backup.tables.load import checksum_query
 from haop.backup.tables.manifest import RELATIONS, Step
 from haop.backup.tables.move_back import MoveBack
+from haop.backup.tables.spelling import keep_varchar_lists
 from haop.model.settings import session_settings
 from haop.model.text import escape_controls
 from haop.postgres.connection import query
@@ -23,13 +24,11 @@ _MULTIRANGE_FOLLOWS_OWNER = 17  # from this version on
 
 def render(plan: MoveBack, checksum: str, major: int) -> str:
     """The file for psql. `checksum` is that of the definitions at the end of the load."""
-    moves, settings = plan.moves, {**session_settings(major), **_SETTINGS}
+    moves = plan.moves
     relations = [each for each in moves.subjects if each.kind in RELATIONS]
     fields = {
         "summary": "\n".join(_summary(plan)),
-        "settings": "\n".join(
-            f"SET LOCAL {name} = '{value}';" for name, value in settings.items() if name not in _KEPT_SETTINGS
-        ),
+        "settings": "\n".join(_settings(plan, major)),
         "scratch": f"{plan.schemas[0]}_0",
         "schema": moves.subjects[0].schema,
         "schemas": " ".join(plan.schemas),
@@ -57,6 +56,14 @@ def _summary(plan: MoveBack) -> Iterator[str]:
                 yield f"-- {line}"
 
 
+def _settings(plan: MoveBack, major: int) -> Iterator[str]:
+    for name, value in {**session_settings(major), **_SETTINGS}.items():
+        if name not in _KEPT_SETTINGS:
+            yield f"SET LOCAL {name} = '{value}';"
+    if not plan.needs_superuser:  # for event triggers; the path is safe only for the owner
+        yield f"SET LOCAL search_path = {plan.search_path};"
+
+
 def _change_of_owner(plan: MoveBack, checksum: str, major: int) -> Iterator[str]:
     """The loader may have added code, which the owner would run. The check comes last, when the objects are locked."""
     if plan.owner == plan.loader:
@@ -74,12 +81,9 @@ def _change_of_owner(plan: MoveBack, checksum: str, major: int) -> Iterator[str]
 
 
 def _definitions(plan: MoveBack) -> Iterator[str]:
-    yield from _statements(_steps(plan, "parent"))
-    yield from _statements(_steps(plan, "definition"))
-    if refreshes := _steps(plan, "refresh"):
-        yield f"PERFORM set_config('search_path', {_literal(plan.search_path)}, true);"
-        yield from _statements(refreshes)
-        yield "SET LOCAL search_path = pg_catalog;"
+    yield _execute(f"SET LOCAL search_path = {plan.search_path}")
+    for stage in ("parent", "definition", "refresh"):
+        yield from _statements(_steps(plan, stage))
 
 
 def _key(step: Step) -> str:
@@ -103,7 +107,7 @@ def _steps(plan: MoveBack, *stages: str) -> list[Step]:
 
 
 def _statements(steps: Sequence[Step]) -> list[str]:
-    return [_execute(statement) for step in steps for statement in step.statements]
+    return [_execute(keep_varchar_lists(statement)) for step in steps for statement in step.statements]
 
 
 def _block(depth: int, statements: Iterable[str]) -> str:

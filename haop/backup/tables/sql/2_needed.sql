@@ -8,12 +8,12 @@ ANALYZE live, fingerprints;
 
 -- A sequence that was set back would repeat numbers. The WAL, and so the copy, is up to 32 numbers ahead of a server.
 CREATE TEMP TABLE differing AS
-SELECT pg_temp.key(classid, objid) AS key, live.name IS NULL AS gone
+SELECT pg_temp.key(classid, objid) AS key, bool_and(live.name IS NULL) AS gone
 FROM fingerprints AS past LEFT JOIN live USING (name) LEFT JOIN pg_sequence ON seqrelid = objid AND past.file IS NOT NULL
-WHERE live.definition IS DISTINCT FROM past.definition OR coalesce(
+GROUP BY classid, objid HAVING bool_or(live.definition IS DISTINCT FROM past.definition OR coalesce(
     (past.position - live.position) / seqincrement > CASE live.file WHEN past.file THEN 32 + seqcache ELSE 0 END,
     live.file <> past.file
-)
+))
 UNION ALL
 SELECT pg_temp.key(tableoid, oid), true FROM pg_extension WHERE NOT :'wish'::jsonb -> 'extensions' ? extname;
 CREATE INDEX ON differing (key);

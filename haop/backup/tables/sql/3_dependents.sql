@@ -61,7 +61,7 @@ WITH RECURSIVE down (key) AS (
 SELECT DISTINCT key, classid, objid, subid FROM called JOIN dependencies ON needer = key
 WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE (tableoid, oid) = (classid, objid) AND NOT conislocal)
     AND NOT EXISTS (SELECT FROM dependencies WHERE needer = key AND refclassid = 'pg_extension'::regclass)
-    AND NOT coalesce(pg_temp.label(classid, objid) ~ '^[a-z ]+ pg_temp(_\d+)?\.', false);
+    AND NOT coalesce(pg_temp.label(classid, objid) ~ '^[a-z ]+ pg_(temp|toast)\w*\.', false);
 ANALYZE dependents;
 
 -- "relation": the table or view that the object is a part of.
@@ -164,6 +164,12 @@ SELECT key, 'publications', prrelid, ARRAY[concat(
 )], ARRAY[pg_temp.need('OWN ' || pg_temp.label(pg_publication.tableoid, prpubid))]
 FROM dependents JOIN pg_publication_rel ON (pg_publication_rel.tableoid, oid) = (classid, objid)
 JOIN pg_publication ON pg_publication.oid = prpubid;
+
+-- These forms cannot name the schema of their "=". Without it in the search path, citext would be compared as text.
+UPDATE definitions SET needs = needs || ARRAY(
+    SELECT pg_temp.need('PATH ' || home) FROM dependencies JOIN objects ON objects.key = pg_temp.key(refclassid, refobjid)
+    WHERE needer = definitions.key AND objects.kind = 'OPERATOR' AND name = '='
+) WHERE statements[1] ~ 'IS DISTINCT FROM|NULLIF\(|JOIN .* USING \(|CASE ';
 ANALYZE definitions;
 
 INSERT INTO steps (key, causes, carrier, label, kind, name, owner, stage, statements, needs, tables)
@@ -196,3 +202,11 @@ LEFT JOIN definitions USING (key) LEFT JOIN objects USING (key) LEFT JOIN pg_cla
 LEFT JOIN carriers ON carriers.key = pg_temp.key(d.classid, d.objid)
 LEFT JOIN pg_constraint ON (pg_constraint.tableoid, pg_constraint.oid, contype) = (d.classid, d.objid, 'f')
 ORDER BY d.objid;
+
+-- A database in SQL_ASCII takes any bytes, but the manifest is in UTF-8.
+CREATE FUNCTION pg_temp.is_unicode(string text) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN
+    RETURN convert_to(string, 'UTF8') IS NOT NULL;
+EXCEPTION WHEN character_not_in_repertoire OR untranslatable_character THEN
+    RETURN false;
+END $$;
+UPDATE steps SET statements = '{}' WHERE NOT pg_temp.is_unicode(statements::text);

@@ -13,7 +13,6 @@ WITH columns AS (
     UNION ALL
     SELECT pg_type.tableoid, oid, typnamespace, jsonb_build_array(
         typtype, list, format_type(typbasetype, typtypmod), typnotnull, pg_get_expr(typdefaultbin, 0), typcollation::regcollation,
-        ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = pg_type.oid ORDER BY enumsortorder),
         ARRAY(SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE contypid = pg_type.oid ORDER BY 1),
         (SELECT jsonb_build_array(rngsubtype::regtype, rngcollation::regcollation, rngsubopc, rngsubdiff, rngmultitypid::regtype)
             FROM pg_range WHERE rngtypid = pg_type.oid)
@@ -45,13 +44,17 @@ WITH columns AS (
 )
 SELECT
     classid, objid, namespace,
-    left(encode(sha256(textsend(identity)), 'hex'), 10) AS name,
-    left(encode(sha256(textsend(definition::text)), 'hex'), 10) AS definition,
+    left(encode(sha256(textsend(concat(identity, ' ' || enumlabel))), 'hex'), 10) AS name,
+    left(encode(sha256(convert_to(concat(definition, enumsortorder), getdatabaseencoding())), 'hex'), 10) AS definition,
     sequence.relfilenode AS file,
     coalesce(pg_sequence_last_value(seqrelid), seqstart::numeric - seqincrement) AS position
 FROM defined
 JOIN pg_namespace ON pg_namespace.oid = namespace AND nspname !~ '^pg_(toast_)?temp_'
 CROSS JOIN pg_identify_object(classid, objid, 0)
+-- Each value of an enum has a further row, so that the type still fits after ADD VALUE.
+CROSS JOIN LATERAL (
+    SELECT enumlabel, enumsortorder FROM pg_enum WHERE (classid, objid) = ('pg_type'::regclass, enumtypid) UNION ALL SELECT NULL, NULL
+) AS labels
 LEFT JOIN pg_class AS sequence ON (sequence.tableoid, sequence.oid, sequence.relkind) = (classid, objid, 'S')
 LEFT JOIN read ON seqrelid = sequence.oid
 WHERE objid >= 16384 AND NOT EXISTS (

@@ -18,14 +18,14 @@ DECLARE
 BEGIN
 {definitions}
 
-    FOR key IN SELECT * FROM (VALUES
+    FOR key IN SELECT *, source::regclass AS relation FROM (VALUES
 {keys}
-        (NULL, NULL::regclass, NULL::regclass, NULL, NULL)
+        (NULL, NULL, NULL::regclass, NULL, NULL)
     ) AS keys (name, source, target, addition, comment) WHERE name IS NOT NULL LOOP
         -- Policies that apply to the owner would hide rows from the check.
         forced := ARRAY(
             SELECT oid FROM pg_class WHERE relforcerowsecurity AND pg_has_role(relowner, 'USAGE') AND row_security_active(oid)
-                AND (oid IN (key.source, key.target) OR pg_partition_root(oid) IN (key.source, key.target)));
+                AND (oid IN (key.relation, key.target) OR pg_partition_root(oid) IN (key.relation, key.target)));
         FOREACH each IN ARRAY forced LOOP
             EXECUTE format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', each);
         END LOOP;
@@ -33,8 +33,8 @@ BEGIN
             EXECUTE format('ALTER TABLE %s %s; %s', key.source, key.addition, key.comment);
         EXCEPTION WHEN foreign_key_violation THEN
             GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
-            IF current_setting('server_version_num')::int < 180000 AND (SELECT relkind = 'p' FROM pg_class WHERE oid = key.source) THEN
-                FOR each IN SELECT relid FROM pg_partition_tree(key.source) WHERE isleaf LOOP
+            IF current_setting('server_version_num')::int < 180000 AND (SELECT relkind = 'p' FROM pg_class WHERE oid = key.relation) THEN
+                FOR each IN SELECT relid FROM pg_partition_tree(key.relation) WHERE isleaf LOOP
                     EXECUTE format('ALTER TABLE %s %s NOT VALID', each, key.addition);
                 END LOOP;
                 warnings := warnings || format(
