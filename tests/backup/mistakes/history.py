@@ -10,6 +10,7 @@ from tests import support
 from tests.backup.mistakes.ledger import Effect, Entry, Moment, Table, quoted
 
 ODD = ("t", "Order Items", 'a"b', "it's", "a.b", "año_日本", "back\\n", "tab\there", "two\nlines", "-$x *%s|,;=", " ")
+_IS_CONCURRENT = "relname IN ('orders', 'batch')"
 _RELATIONS = """
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE c.oid >= 16384 AND relkind IN ('r', 'p', 'm') AND relpersistence <> 't'"""
@@ -73,7 +74,7 @@ class Session:
 class History:
     """Concurrent sessions take turns in one thread, so that a seed repeats the order of their WAL.
 
-    They write to the schema `public`, which the session `main` leaves alone: no session waits for a lock.
+    They write to `orders` and `batch`, which the session `main` leaves alone: no session waits for a lock.
     Names are recorded as late as possible: when a name that the ledger needs is about to end without a record.
     """
 
@@ -124,7 +125,7 @@ class History:
     def transaction(self, database_oid, label="main", *, many=None, prepared=False):
         session = self.session(database_oid, label)
         # Only the commits of `main` are restored. Afterwards its locks would block the query.
-        state = session.state("nspname <> 'public'") if label == "main" else frozenset()
+        state = session.state(f"NOT {_IS_CONCURRENT}") if label == "main" else frozenset()
         session.effects = []
         session.run("BEGIN")
         yield session
@@ -133,7 +134,7 @@ class History:
             session.run("PREPARE TRANSACTION 'two phases'")
         self._record_ending_names(database_oid, session.effects, tables)
         if label == "main":
-            state |= self.session(database_oid, "other").state("nspname = 'public'")
+            state |= self.session(database_oid, "other").state(_IS_CONCURRENT)
         with self._entry(database_oid, session.effects, state, many):
             session.run("COMMIT PREPARED 'two phases'" if prepared else "COMMIT")
         self._set_catalogue(database_oid, tables)

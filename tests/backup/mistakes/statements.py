@@ -191,6 +191,11 @@ def add_constraint(session, table):
     session.run(f"ALTER TABLE {table} ADD CONSTRAINT {new_name(session)} CHECK (id > 0)")
 
 
+def add_foreign_key(session, table):
+    """From then on a drop of the table also locks public.parts."""
+    session.run(f"ALTER TABLE {table} ADD CONSTRAINT {new_name(session)} FOREIGN KEY (part) REFERENCES parts")
+
+
 def add_view(session, table):
     session.run(f"CREATE VIEW {new_qualified_name(session)} AS SELECT id FROM {table}")
 
@@ -231,5 +236,5 @@ MISTAKES = (
 )  # fmt: skip
 HARMLESS = (
     fill, write_one_row, toast, lock_rows, rename, move_to_schema, swap_tables, rename_schema, swap_schemas, add_index,
-    add_constraint, add_view, grant, analyze, reindex, cluster, scratch_table, temporary_copy,
+    add_constraint, add_foreign_key, add_view, grant, analyze, reindex, cluster, scratch_table, temporary_copy,
 )  # fmt: skip

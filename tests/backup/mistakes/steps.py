@@ -29,6 +29,7 @@ def _create_databases(history):
     first = history.create_database()
     history.session(first).run(CREATE_CHECKSUM)
     with history.transaction(first) as session:
+        session.run("CREATE TABLE parts (id int PRIMARY KEY); INSERT INTO parts SELECT generate_series(0, 3)")
         for name in ("public.orders", "public.batch"):
             session.run(f"CREATE TABLE {name} ({statements.COLUMNS})")
             statements.fill(session, name)
