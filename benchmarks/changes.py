@@ -18,7 +18,6 @@ from pathlib import Path
 import psutil
 
 from benchmarks.figures import TABLES, Cell, record
-from benchmarks.pgbench import pgbench
 from benchmarks.stack import cgroup, cpu_seconds
 from benchmarks.timing import HAOP, in_turn, ratio
 from haop.backup.changes import names
@@ -32,14 +31,15 @@ _MIB = 2**20
 _TABLES = 500  # each with an index and a TOAST table, for the cost of recording names
 _RECORDINGS = 10
 _TRANSACTIONS = 20_000
-# pgbench's own transaction. The server runs it in a loop, which is several times quicker than pgbench.
+_BALANCES = {"accounts": 100_000, "tellers": 10_000, "branches": 5000}  # rows; fewer would get long chains of versions
+# A transaction like pgbench's. The server runs it in a loop, which saves the round trips.
 _SMALL = f"""
     DO $$ DECLARE account int; BEGIN FOR each IN 1..{_TRANSACTIONS} LOOP
-        account := 1 + random() * 99999;
-        UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = account;
-        UPDATE pgbench_tellers SET tbalance = tbalance + 1 WHERE tid = 1 + each % 10;
-        UPDATE pgbench_branches SET bbalance = bbalance + 1 WHERE bid = 1;
-        INSERT INTO pgbench_history VALUES (1 + each % 10, 1, account, 1, now());
+        account := floor(random() * {_BALANCES["accounts"]});
+        UPDATE accounts SET balance = balance + 1 WHERE id = account;
+        UPDATE tellers SET balance = balance + 1 WHERE id = account % {_BALANCES["tellers"]};
+        UPDATE branches SET balance = balance + 1 WHERE id = account % {_BALANCES["branches"]};
+        INSERT INTO history VALUES (account, 1, now());
         COMMIT;
     END LOOP; END $$"""
 _IMPORT = "INSERT INTO imports SELECT n, 0, repeat(md5(n::text), 4) FROM generate_series(1, 30000) n"
@@ -55,7 +55,7 @@ _FLOOR = r"""
 
 
 def main() -> None:
-    with archived("compose", postgres=MAJOR) as cluster:
+    with archived("compose", postgres=MAJOR, more="times = []\naccept_same_disk = true") as cluster:
         create_tables(cluster)
         take_backup(cluster)
         rounds = 0
@@ -69,10 +69,11 @@ def main() -> None:
 
 
 def create_tables(cluster: Cluster) -> None:
-    primary = support.primary_of(cluster)
-    # The wheel's pgbench of PostgreSQL 18 has no TLS.
-    pgbench(cluster.runtime.endpoint(primary), cluster.accounts.application, "--initialize", major=15)
-    with support.connect(cluster, primary, cluster.accounts.application) as link:
+    with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
+        link.execute("CREATE TABLE history (account int, amount int, at timestamptz)")
+        for name, rows in _BALANCES.items():
+            link.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, balance int, filler char(84))")
+            link.execute(f"INSERT INTO {name} SELECT generate_series(0, {rows - 1}), 0, ''")
         for name in ("imports", *(f"other_{number}" for number in range(_TABLES))):
             link.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, state int, body text)")
 
@@ -87,14 +88,14 @@ def write_wal(cluster: Cluster, gigabytes: float) -> int:
                 link.execute(statement)
             rounds += 1
     await_compressed(cluster, switch_wal(cluster))
-    support.await_health(cluster, deadline=600)
+    support.await_health(cluster, deadline=120)
     os.sync()
     return rounds
 
 
 def measure(cluster: Cluster, rounds: int) -> dict[str, Cell]:
     listing = (HAOP, "-C", str(cluster.project.root), "backup", "changes")
-    busy = (*listing, "--table", "public.pgbench_accounts")
+    busy = (*listing, "--table", "public.accounts")
     container = cluster.runtime.containers("backup").id("backup")
     floor = ("docker", "exec", "--user=postgres", container, "sh", "-ec", _FLOOR, "-", str(repository(cluster)))
     changes = json.loads(subprocess.check_output((*listing, "--json")))["changes"]
