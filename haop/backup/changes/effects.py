@@ -3,7 +3,7 @@
 CREATE TABLE       creates a file, and inserts into pg_type and pg_class; a temporary table has no file in the WAL
 DROP TABLE         deletes from pg_type, from pg_attribute, and then from pg_class
 TRUNCATE           creates a file, and updates pg_class; a file of the same transaction is truncated in place
-REINDEX            does the same, and fills the file; so does the restart of a sequence
+REINDEX            creates a file, updates pg_class, and fills the file; so does the restart of a sequence
 VACUUM FULL        creates a table, updates both rows of pg_class to swap the files, and drops the new table
 ADD COLUMN         inserts into pg_attribute, and updates pg_class right afterwards
 ALTER COLUMN       updates pg_attribute; so do DROP COLUMN and RENAME COLUMN
@@ -65,7 +65,7 @@ class Interpreter:
         self._created: dict[Row, int | None] = {}  # each with the only unmatched lock at that time
         self._last_table: Row | None = None  # the last created one
         self._last_update: Row | None = None
-        self._updated: dict[Row, Row | None] = {}  # each with the row that was updated just before
+        self._updated: dict[Row, Row | None] = {}  # each with the row that it may have swapped files with
         self._maybe_renamed: Row | None = None
         self._toast_at = -1  # the index of the record that would give the last emptied table's TOAST table its file
         self._deleted_columns: list[Row] = []
@@ -186,7 +186,9 @@ class Interpreter:
             self._unmatched_locks.discard(oid)
 
     def _update(self, row: Row, index: int) -> None:
-        self._updated[row], self._last_update = self._last_update, row
+        follows_update = (self._previous.catalogue, self._previous.action) == (Catalogue.CLASS, "update")
+        self._updated[row] = self._last_update if follows_update else None
+        self._last_update = row
         if self._new_file and self._previous.action == "create":
             self._identify(row, self._only_lock())
             self._effects.emptied[self._new_file] = self._catalogue.files[self._new_file] = row
@@ -207,7 +209,7 @@ class Interpreter:
             effects.dropped_tables -= 1
         if row in self._created and row.is_table:
             effects.created_tables -= 1
-            if row.oid and row.oid not in effects.removed_files and (other := self._updated.get(row)):
+            if row.oid and (other := self._updated.get(row)):
                 self._identify(other, self._created[row])
                 self._catalogue.files[row.oid] = other
                 effects.rewritten.append(other)

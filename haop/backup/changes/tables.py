@@ -76,6 +76,10 @@ class ChangedTables:
         if any(not row.oid and row.is_table for row in effects.emptied.values()):
             is_certain = all(row.oid for row in effects.rewritten)
             tables |= (self._lost_file(effects) if is_certain else set()) or {UNKNOWN}
+        return self._with_parents(tables, effects)
+
+    def _with_parents(self, tables: set[int], effects: Effects) -> set[int]:
+        """Adds the locked tables whose partitions are all among these; they have no file that would identify them."""
         for oid in reversed(effects.locked):  # a partitioned table is locked before its partitions
             partitions = {
                 each
@@ -101,7 +105,7 @@ class ChangedTables:
                 continue
             if column.table not in effects.deleted:
                 has_unknown |= bool(column.table) or not self._identifies(Catalogue.ATTRIBUTE, position)
-        found = locked.intersection(tables)
+        found = self._with_parents(locked.intersection(tables), effects)
         if not has_unknown or not locked - found:
             return found
         families = {catalogue.ancestry(oid, position)[-1] for oid in locked}

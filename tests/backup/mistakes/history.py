@@ -15,7 +15,8 @@ _RELATIONS = """
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE c.oid >= 16384 AND relkind IN ('r', 'p', 'm') AND relpersistence <> 't'"""
 _TABLES = f"""
-    SELECT c.oid, nspname, relname, relkind, relpersistence = 'p', coalesce(pg_partition_root(c.oid)::oid, c.oid)
+    SELECT c.oid, nspname, relname, relkind, relpersistence = 'p',
+        coalesce(pg_partition_root(c.oid)::oid, c.oid), relnamespace
     {_RELATIONS} ORDER BY c.oid"""
 CREATE_CHECKSUM = """
     CREATE FUNCTION public.checksum(regclass, OUT result text) LANGUAGE plpgsql AS $$ BEGIN
@@ -146,6 +147,7 @@ class History:
         oid = dict(self.session().query("SELECT datname, oid FROM pg_database"))[name]
         self.databases[oid] = name
         self._set_catalogue(oid, self.session(oid).tables())
+        self.record_names()  # the WAL does not show which tables the copied files belong to
         return oid
 
     def new_database_name(self):

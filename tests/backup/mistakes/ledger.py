@@ -20,6 +20,7 @@ class Table(NamedTuple):
     relkind: str
     is_logged: bool
     root: int  # the top partitioned table; otherwise its own OID
+    schema_oid: int | None = None  # after a swap, another schema has the same name
 
     def __str__(self):
         return quoted(self.schema, self.name)

@@ -91,8 +91,17 @@ def truncate_locked_table(history, database):
             statements.truncate(session, table)
         statements.delete_many(session, table)
     with history.transaction(database) as session:
-        statements.change_type(session, table)
-        statements.truncate(session, table)
+        for statement in (statements.truncate, statements.update_many, statements.analyze):
+            statements.change_type(session, table)
+            statement(session, table)
+
+
+def alter_new_partitioned_table(history, database):
+    """It has no file, and no list of names has it yet."""
+    with history.transaction(database) as session:
+        table = statements.create_partitioned(session)
+    with history.transaction(database) as session:
+        statements.add_column(session, table)
 
 
 def rollback(history, database):
@@ -280,5 +289,6 @@ _COMMANDS = ("VACUUM FULL {}", "VACUUM FULL", "REINDEX TABLE {}", "REINDEX TABLE
 STEPS = (
     rollback, many_savepoints, two_phases, long_transaction, threshold, attach_and_detach, drop_schema, temporary_table,
     view, materialized_view, sequence, index, vacuum_empty_table, unrecorded_name, rename_database, swap_databases,
-    drop_database, truncate_locked_table, *(partial(maintenance, command=command) for command in _COMMANDS),
+    drop_database, truncate_locked_table, alter_new_partitioned_table,
+    *(partial(maintenance, command=command) for command in _COMMANDS),
 )  # fmt: skip
