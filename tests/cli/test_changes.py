@@ -152,6 +152,12 @@ def test_change_without_a_table_name_leads_to_a_copy(archive, changes, values, t
     assert out.endswith("  haop -C shop copy ../before-7a3f120 --before 0/7A3F120\n")
 
 
+def test_last_change_is_suggested_also_without_a_name(archive, changes):
+    archive.changes = [DROP, replace(DROP, table=None, commit=Commit.parse("0/8000000"))]
+    assert changes().out.endswith(" --before 0/8000000\n")
+    assert changes("--table", "orders").out.endswith(" --before 0/7A3F120\n")
+
+
 def test_change_without_a_name_is_restored_under_the_given_name(archive, changes):
     archive.changes = [replace(DROP, table=None)]
     out = changes("--table", "orders").out

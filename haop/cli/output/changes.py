@@ -91,7 +91,8 @@ def warn_of_closed(database: str, role: str) -> None:
 class _Seen:
     """Notes what the lines below the table need, while the changes pass."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, prefers_names: bool) -> None:
+        self._prefers_names = prefers_names  # a number may be another table than the one that was asked for
         self.has_numbers = False
         self.suspect: list[Change] = []  # the changes of the last commit among the likeliest mistakes
 
@@ -104,13 +105,13 @@ class _Seen:
             of_commit.append(change)
             is_number = lacks_name(change)
             self.has_numbers |= is_number
-            if (rank := (not change.undone, not is_number, not is_small(change))) >= best:
+            if (rank := (not change.undone, self._prefers_names and not is_number, not is_small(change))) >= best:
                 best, self.suspect = rank, of_commit
             yield change
 
 
 def _text(query: Query, listing: Listing, default_database: str, haop: str) -> Iterator[Part]:
-    seen = _Seen()
+    seen = _Seen(prefers_names=bool(query.tables))
     lines = table(seen.watch(listing.changes))
     while batch := [*islice(lines, _BATCH)]:
         yield verbatim(wrapped_for(sys.stdout, "\n".join(batch)))
@@ -148,7 +149,7 @@ def _next_steps(changes: Sequence[Change], query: Query, default_database: str) 
     copy = f"copy ../before-{first.commit.lsn.position:x} {before}"
     tables = dict.fromkeys(each.table for each in changes if each.table) or query.tables
     if first.kind is Kind.DROPPED_DATABASE:
-        yield "to take the whole cluster back, which removes all later writes", f"restore {before}"
+        yield "to plan taking the whole cluster back, which removes all later writes", f"restore {before} --dry-run"
         yield "to get the dropped database in a new cluster beside this one", copy
     elif tables and first.database:
         options = table_options(tables, first.database, default_database)
