@@ -12,8 +12,10 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -47,22 +49,30 @@ _MISTAKES = ("UPDATE imports SET state = 1", "DELETE FROM imports WHERE id % 2 =
 # Eight segments at a time stay in the page cache.
 _FLOOR = r"""
     cd "$(mktemp -d)"
-    ls "$1"/wal/*.zst | xargs -n 8 sh -ec '
+    ls "$1"/wal/*.zst | sed -n "/$2/,\$p" | xargs -n 8 sh -ec '
         zstd -dq --output-dir-flat . "$@"
         pg_waldump "$(ls | head -n 1)" "$(ls | tail -n 1)" >/dev/null
         rm ./0*' -
 """
 
 
+class Start(NamedTuple):
+    """Of the measured WAL. The setup's has half-empty segments, and stays outside."""
+
+    segment: str
+    lsn: str
+    time: datetime
+
+
 def main() -> None:
     with archived("compose", postgres=MAJOR, more="times = []\naccept_same_disk = true") as cluster:
         create_tables(cluster)
         take_backup(cluster)
-        rounds = 0
+        rounds, start = 0, begin_period(cluster)
         for size in sys.argv[1:] or TABLES["changes"].columns:
-            rounds += write_wal(cluster, float(size))
+            rounds += write_wal(cluster, start, float(size))
             print(f"{size} GB of WAL, with {rounds * _TRANSACTIONS:,} small transactions", flush=True)
-            cells = measure(cluster, rounds)
+            cells = measure(cluster, start, rounds)
             print(f"  {cells}", flush=True)
             if not sys.argv[1:]:
                 record("changes", size, cells)
@@ -78,12 +88,18 @@ def create_tables(cluster: Cluster) -> None:
             link.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, state int, body text)")
 
 
-def write_wal(cluster: Cluster, gigabytes: float) -> int:
-    """Write until the cluster has that much WAL, and wait for its compression. Returns the number of rounds."""
+def begin_period(cluster: Cluster) -> Start:
+    await_compressed(cluster, switch_wal(cluster))
+    query = "SELECT pg_walfile_name(lsn), lsn::text, now() FROM pg_current_wal_insert_lsn() AS lsn"
+    return Start(*support.sql(cluster, support.primary_of(cluster), query)[0])
+
+
+def write_wal(cluster: Cluster, start: Start, gigabytes: float) -> int:
+    """Write until the period has that much WAL, and wait for its compression. Returns the number of rounds."""
     rounds = 0
     with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
         link.execute("SET synchronous_commit = off")
-        while link.execute(f"SELECT WHERE pg_current_wal_lsn() - '0/0' < {gigabytes * 1e9}").rowcount:
+        while link.execute(f"SELECT WHERE pg_current_wal_lsn() - '{start.lsn}' < {gigabytes * 1e9}").rowcount:
             for statement in (_SMALL, _IMPORT, *_MISTAKES):
                 link.execute(statement)
             rounds += 1
@@ -93,11 +109,12 @@ def write_wal(cluster: Cluster, gigabytes: float) -> int:
     return rounds
 
 
-def measure(cluster: Cluster, rounds: int) -> dict[str, Cell]:
-    listing = (HAOP, "-C", str(cluster.project.root), "backup", "changes")
+def measure(cluster: Cluster, start: Start, rounds: int) -> dict[str, Cell]:
+    listing = (HAOP, "-C", str(cluster.project.root), "backup", "changes", f"--since={start.time.isoformat()}")
     busy = (*listing, "--table", "public.accounts")
     container = cluster.runtime.containers("backup").id("backup")
-    floor = ("docker", "exec", "--user=postgres", container, "sh", "-ec", _FLOOR, "-", str(repository(cluster)))
+    script = ("sh", "-ec", _FLOOR, "-", str(repository(cluster)), start.segment)
+    floor = ("docker", "exec", "--user=postgres", container, *script)
     changes = json.loads(subprocess.check_output((*listing, "--json")))["changes"]
     if (found := sum(change["table"] == "imports" for change in changes)) != rounds * len(_MISTAKES):
         raise SystemExit(f"the list has {found} of {rounds * len(_MISTAKES)} mistakes")
