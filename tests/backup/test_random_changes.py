@@ -28,7 +28,8 @@ from tests.tiers.versions import NEWEST, OLDEST
 @pytest.fixture(scope="module")
 def cluster(request):
     with support.folder() as folder:
-        parameters = {"max_prepared_transactions": "1"}
+        # Feedback keeps dead rows, whose TOAST values PostgreSQL's CLUSTER cannot find after REINDEX CONCURRENTLY.
+        parameters = {"max_prepared_transactions": "1", "hot_standby_feedback": "off"}
         made = support.make_project(folder / "shop", postgres=require(request.param), parameters=parameters)
         with support.running(with_repository(made, folder / "backups")) as running:
             yield running

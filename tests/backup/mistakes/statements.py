@@ -212,7 +212,7 @@ def reindex(session, _):
     session.run(f"REINDEX TABLE {any_table(session, 'r')}")
 
 
-def cluster(session, _):
+def cluster(session):
     table = any_table(session, "r")
     key = (
         f"SELECT relname FROM pg_index JOIN pg_class ON oid = indexrelid WHERE indrelid = {table.oid} AND indisprimary"
@@ -236,5 +236,5 @@ MISTAKES = (
 )  # fmt: skip
 HARMLESS = (
     fill, write_one_row, toast, lock_rows, rename, move_to_schema, swap_tables, rename_schema, swap_schemas, add_index,
-    add_constraint, add_foreign_key, add_view, grant, analyze, reindex, cluster, scratch_table, temporary_copy,
+    add_constraint, add_foreign_key, add_view, grant, analyze, reindex, scratch_table, temporary_copy,
 )  # fmt: skip

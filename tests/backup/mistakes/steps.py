@@ -80,6 +80,9 @@ def migration(history, database):
                 ordinary_write(history, database)
                 with session.savepoint(released=rng.random() < 0.5):
                     rng.choice(MISTAKES)(session, any_table(session))
+        # Only at the end: the manual says that a later change of that table's columns is not listed.
+        if rng.random() < 0.3:
+            statements.cluster(session)
 
 
 def truncate_locked_table(history, database):
