@@ -89,7 +89,7 @@ def _by_hand(restored: RestoredTables) -> list[str]:
     if moves.statements:
         subjects = _abbreviate([f"{each.home}.{each.name}" for each in moves.subjects], limit=3)
         words = "is gone, move it" if len(moves.subjects) == 1 else "are gone, move them"
-        lines.append("  go on at "Next" below; this SQL omits foreign keys, triggers and grants:")
+        lines.append('  go on at "Next" below; this SQL omits foreign keys, triggers and grants:')
         lines.append(f"  if {subjects} {words} back:   {' '.join(moves.statements)}")
     if moves.renamed:
         lines.append(f"  that line renames, because the names are taken: {_abbreviate([*moves.renamed.values()])}")
