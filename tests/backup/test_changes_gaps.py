@@ -130,6 +130,19 @@ def test_the_last_connections_of_a_limit_are_left_to_the_application(shared):
     assert summary(find(shared, since)[0]) == [("truncated", "crowded", None)]
 
 
+def test_a_scratch_table_is_not_taken_for_the_rewrite_of_another(shared):
+    run(shared, "CREATE TABLE public.bare (id int)")
+    names.record(shared)
+    since = time_between_commits()
+    run(
+        shared,
+        """CREATE TABLE public.work AS SELECT generate_series(1, 2000); DELETE FROM public.work;
+        TRUNCATE public.bare; ALTER TABLE public.work RENAME TO done; DROP TABLE public.done""",
+    )
+
+    assert summary(find(shared, since)[0]) == [("truncated", "bare", None)]
+
+
 def test_most_rows_of_a_small_table_count_as_many(shared):
     since = time_between_commits()
     create(shared, "small", rows=200)

@@ -161,7 +161,7 @@ class Interpreter:
         elif record.action == "delete":
             self._drop(row)
         else:
-            self._update(row, index)
+            self._update(row, index, record.action)
         self._unmatched_locks.discard(row.oid or 0)
         self._maybe_renamed = row if record.action == "update" else None
         self._new_file, self._has_new_type = None, False
@@ -185,9 +185,9 @@ class Interpreter:
             self._catalogue.relations.setdefault(oid, row)
             self._unmatched_locks.discard(oid)
 
-    def _update(self, row: Row, index: int) -> None:
-        follows_update = (self._previous.catalogue, self._previous.action) == (Catalogue.CLASS, "update")
-        self._updated[row] = self._last_update if follows_update else None
+    def _update(self, row: Row, index: int, action: str) -> None:
+        may_swap = self._previous.catalogue == Catalogue.CLASS and self._previous.action == action == "update"
+        self._updated[row] = self._last_update if may_swap else None
         self._last_update = row
         if self._new_file and self._previous.action == "create":
             self._identify(row, self._only_lock())
@@ -224,6 +224,7 @@ class Interpreter:
                 self._deleted_types += 1
             case Catalogue.TYPE, _ if self._maybe_renamed:
                 self._catalogue.doubt(Catalogue.CLASS, effects.position, self._maybe_renamed, effects.locked)
+                self._updated[self._maybe_renamed] = None
                 self._maybe_renamed = None
             case Catalogue.REWRITE, "insert" if self._last_table:  # a view, or a materialized one
                 self._last_table.is_table = False
