@@ -35,7 +35,7 @@ changes() {  # LSN, runs as for scan but with commas, a line of changes.awk's in
             fault="$(segment_name "$of" "$((number * size))") missing"
         fi
         echo "end ${end:-$begin} $work $fault"
-    } | awk -v mark="$work" "$changes_program"
+    } | { enlarge_pipe; awk -v mark="$work" "$changes_program"; }
 }
 
 changing_records() {

@@ -12,7 +12,7 @@ conninfo() {  # target_session_attrs, user; hosts and ports with spaces (default
 conninfo_of_any() { conninfo "$1" "$HAOP_REPLICATION_USER"; }  # target_session_attrs
 
 replication_command() {  # connection, a command of the replication protocol
-    "${bin}psql" -XAtqw -F ' ' -d "$1 replication=true" -c "$2"
+    "$(find_psql)" -XAtqw -F ' ' -d "$1 replication=true" -c "$2"
 }
 
 primary_command() { replication_command "$(conninfo_of_any read-write)" "$1"; }

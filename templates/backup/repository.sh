@@ -42,6 +42,9 @@ unpack() {  # a file, compressed or not: prints its content
     esac
 }
 
+# Lets both programs at the input's pipe run at the same time (F_SETPIPE_SZ). Alpine has no Perl: there they take turns.
+enlarge_pipe() { perl -e 'fcntl STDIN, 1031, 1048576' 2>/dev/null || true; }
+
 require_unpacker() {
     if [ "$packed" != zst ] && [ "$(find "$wal" "$backups" -maxdepth 2 -name '*.zst' | head -n 1)" ]; then
         refuse "$repository is compressed with zstd, and ${image:-this machine} does not have that program: install zstd"

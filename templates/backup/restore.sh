@@ -131,11 +131,11 @@ extract() {  # ID, destination
 }
 
 # With blocks of 10 KiB and a pipe of 64 KiB, tar and zstd spend half of the time on waking each other. BusyBox ignores the
-# variable, and Alpine has no Perl: there it only takes longer.
+# variable: there it only takes longer.
 untar() {  # destination; replaces its shell, so that `wait_throttled` can stop it
     if [ -z "$gentle" ]; then
         export TAR_OPTIONS=--blocking-factor=128
-        perl -e 'fcntl STDIN, 1031, 1048576' 2>/dev/null || true  # F_SETPIPE_SZ
+        enlarge_pipe
     fi
     exec tar -xf - -C "$1"
 }
