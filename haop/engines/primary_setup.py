@@ -150,7 +150,7 @@ def _reset_password(nodes: Nodes, refusing: Sequence[Unreachable]) -> bool:
 
 @contextmanager
 def certified_login(project: Project, runtime: Runtime, admin: Login) -> Iterator[Login | None]:
-    """Whoever may change the nodes' files, and has the key of their authority, needs no password. Else None."""
+    """A login by certificate, which needs access to the nodes' files and the key of their authority; else None."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     tls = project.authority

@@ -1,4 +1,4 @@
-"""Who agrees to the application's start, and when a source stops its application and starts it again."""
+"""Consent to the application's start, and the stop and restart of the application on a source."""
 
 import threading
 import time

@@ -260,7 +260,7 @@ def test_the_first_round_over_a_manual_copy_loses_nothing(pair):
     assert (contents(pair.follower)["stale"], pair.kept("set-aside")) == ("new", [("stale", "old")])
 
 
-def test_what_only_the_returning_machine_had_is_kept(pair):
+def test_files_only_on_the_returning_machine_are_kept(pair):
     old, new = pair.follower / "data/uploads", pair.source / "data/uploads"
     write(old, {"deleted": "shared", "changed": "shared"})
     write(pair.follower, {".env": "first"})
@@ -429,7 +429,7 @@ def test_a_folder_with_an_excluded_file_stays_if_the_source_has_a_file_there(pai
 
 
 @pytest.mark.parametrize("excluded", ["./data/uploads", "./data/uploads/old"])
-def test_what_was_never_copied_stays_on_the_returning_machine(pair, excluded):
+def test_uncopied_files_stay_on_the_returning_machine(pair, excluded):
     write(pair.source, {"data/uploads/old": "only here"})
     history = pair.exchange_roles(exclude=[excluded])
     write(pair.source, {"data/uploads/new": "1"})

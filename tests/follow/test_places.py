@@ -125,7 +125,7 @@ def test_each_place_goes_where_compose_will_look_for_it(source, tmp_path):
     assert [name for name, location in locations(made).items() if location not in config] == ["./linked"]
 
 
-def test_what_is_not_copied_has_its_reason(source):
+def test_each_uncopied_place_has_a_reason(source):
     assert source[1].omitted == {
         "./data/postgres": "the database's data",
         "./shop-ha/.haop": "haop's own",
