@@ -154,7 +154,7 @@ function other_record(  file, word) {
         if (xid == "0") unowned[substr(file, 1, index(file, "/") - 1)] = file
         else create_file(file)
     } else if (/^rmgr: Storage/ && word[1] == "TRUNCATE") {
-        if (xid in previous) record(file_at(word[2]), "truncate")
+        if (xid != "0") record(file_at(word[2]), "truncate")
     } else if (/^rmgr: Database/ && word[1] == "DROP") {
         record("0/" file_of(word[3]), "drop-database")
     } else if ((word[1] == "FPI" || word[1] == "LOG") && (xid in created)) {
