@@ -75,9 +75,11 @@ store_names() {  # sets file and listed, for the state
     {
         if [ "$of" ]; then echo "checked $of $listed $checked"; fi
         echo "list $timeline $last $kind"
-        comm -23 "$before" "$lists/.list" | cut -d ' ' -f 1-3 | sed 's/^/- /'
-        comm -13 "$before" "$lists/.list" | sed 's/^/+ /'
-    } | gzip >>"$lists/.file" || return 1
+        awk 'FILENAME == ARGV[1] { old[$0] = $1 " " $2 " " $3; next }
+            $0 in old { delete old[$0]; next }
+            { print "+", $0 }
+            END { for (line in old) print "-", old[line] }' "$before" "$lists/.list"
+    } >"$lists/.answer" && gzip <"$lists/.answer" >>"$lists/.file" || return 1
     listed=$last
     sync "$lists/.file" "$lists/.list" && mv "$lists/.file" "$lists/$file" && mv "$lists/.list" "$lists/list"
 }
