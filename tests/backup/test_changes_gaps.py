@@ -143,6 +143,15 @@ def test_a_scratch_table_is_not_taken_for_the_rewrite_of_another(shared):
     assert summary(find(shared, since)[0]) == [("truncated", "bare", None)]
 
 
+def test_truncate_after_a_rewrite_in_a_released_savepoint(shared):
+    create(shared, "clustered")
+    since = time_between_commits()
+    rewrite = "SAVEPOINT s; CLUSTER public.clustered USING clustered_pkey; RELEASE s"
+    run(shared, f"BEGIN; {rewrite}; TRUNCATE public.clustered; COMMIT")
+
+    assert summary(find(shared, since)[0]) == [("truncated", "clustered", None)]
+
+
 def test_most_rows_of_a_small_table_count_as_many(shared):
     since = time_between_commits()
     create(shared, "small", rows=200)

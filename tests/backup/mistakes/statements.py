@@ -91,8 +91,12 @@ def upsert(session, table):
 
 
 def truncate(session, table):
+    filenode = f"SELECT pg_relation_filenode({table.oid})"
+    before = session.query(filenode)
     session.run(f"TRUNCATE {table}")
-    session.note("truncated", table)
+    # PostgreSQL empties a file of the same transaction in place, and writes no WAL for that of an unlogged table.
+    if table.is_logged or session.query(filenode) != before:
+        session.note("truncated", table)
 
 
 def drop(session, table):
