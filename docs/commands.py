@@ -21,10 +21,13 @@ HEAD = """\
 
 <!-- Written by docs/commands.py. Do not edit: change the command's help, then run it again. -->
 
-The output of `haop COMMAND --help` for every command. Commands work in any subfolder of the project, or from anywhere
+This page has the help that `-h` or `--help` prints for each command. The glossary tells
+[similar commands](glossary.md#similar-commands) apart.
+
+Commands work in any subfolder of the project, or from anywhere
 with `-C DIR` before the command: `haop -C shop status`. Commands that change something are recorded in `haop events`,
-and ask before a change that can do harm (`--yes` skips the question). Only one of them runs at a time: a second one is
-refused, with the user, command and start time of the first.
+and ask before a change that can do harm (`--yes` skips the question). Only
+[one of them runs at a time](troubleshooting.md#two-commands-at-once).
 
 Programs should read `--json`. Its first key is `schema`, such as `haop.status/1`; the number changes when a key changes
 its meaning. The text output may change at any time.
@@ -42,14 +45,16 @@ def main() -> int:
 
 def page() -> str:
     helps = [*_help_texts(typer.main.get_command(app), None, "haop")]
-    rows = "\n".join(f"| [{name}](#{name.replace(' ', '-')}) | {_summary(text)} |" for name, text in helps)
-    sections = (f"\n## {name}\n\n```text\n{text}\n```" for name, text in helps)
-    return "\n".join([HEAD, "| command | what it does |\n|---|---|", rows, *sections]) + "\n"
+    commands = sorted({name.split()[1] for name, _ in helps[1:]})
+    links = ", ".join(f"[{name}](#haop-{name})" for name in commands)
+    sections = (f"\n## {name}\n\n```text\n{_without_help_option(text)}\n```" for name, text in helps)
+    return "\n".join([HEAD, f"Go to: {links}.", *sections]) + "\n"
 
 
-def _summary(text: str) -> str:
-    """The first paragraph of a help text, after its usage, in one line."""
-    return " ".join(text.split("\n\n")[1].split())
+def _without_help_option(text: str) -> str:
+    """Every command has that option, so the head of the page names it once."""
+    text = re.sub(r"\n  -h, --help .*", "", text)
+    return re.sub(r"\n\nOptions:(?!\n )", "", text)
 
 
 def _help_texts(command: Any, parent: Any, name: str) -> Iterator[tuple[str, str]]:

@@ -48,7 +48,7 @@ LIMITS = """\
 | what | why | instead |
 |---|---|---|"""
 FOOT = """
-[Where the nodes run](runtimes.md) compares processes and Compose in detail. `haop drill list` shows which
+[Where the nodes run](runtimes.md) describes processes and Compose in detail. `haop drill list` shows which
 [drills](drills.md) your cluster can run.
 """
 
@@ -88,7 +88,8 @@ def rows() -> Iterator[tuple[str, ...]]:
     by = {each: f"yes, by {each.failover_by}" for each in (PROCESSES, COMPOSE, HOSTS)}
     yield "Automatic failover when a node fails", by[PROCESSES], by[COMPOSE], _LATER, by[HOSTS]
     yield "Survives the loss of a machine", "no", "no", "yes, with `haop promote`", "yes, automatically"
-    yield "Starts after a reboot", "with `haop guard install`", "yes", "yes", "yes"
+    install = "`haop guard install`"
+    yield "Starts after a reboot", f"with {install}", f"yes; a guard that is a process needs {install}", "yes", "yes"
     yield "TLS", "if the PostgreSQL build has it", "yes", "yes", "yes"
     yield "Switchover without loss", "yes", "yes", "yes, between the machines", "yes"
     yield "Salvage of the failed primary's WAL", "yes", "yes", "no", "no"

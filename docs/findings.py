@@ -23,7 +23,8 @@ same section in your terminal.
 
 A finding is an **error** (it affects clients now, or at the next failure), a **warning** (you have less than you
 configured), or an **info** (the cluster still counts as healthy). [Alerts](metrics.md#alerts) have delays and
-severities of their own; `HaopFinding` is never raised for an info.
+severities of their own; `HaopFinding` is never raised for an info. A finding raises only the alerts that its
+section names.
 
 If you have a symptom but no code, begin with [emergencies](emergencies.md)."""
 INTRODUCTIONS = {
@@ -53,7 +54,7 @@ def page() -> str:
     for name, topics in groupby(others, lambda topic: topic.chapter):
         parts += [f"## {name}\n\n{INTRODUCTIONS[name]}"] if name else []
         parts += [f"{'###' if name else '##'} {topic.heading}\n\n{topic.text.strip()}" for topic in topics]
-    return "\n\n".join(parts) + "\n"
+    return "\n\n".join(parts).replace("\n- Alert: none.", "") + "\n"
 
 
 if __name__ == "__main__":
