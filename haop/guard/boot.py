@@ -1,5 +1,6 @@
 """What starts the guard at boot: Docker if it is a service; else systemd, or else cron."""
 
+import sys
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,6 +16,7 @@ from haop.system.progress import Progress
 Starter: TypeAlias = Literal["docker", "systemd", "cron"]
 
 LINGER = "sudo loginctl enable-linger $USER"
+_REINSTALL = "haop guard uninstall && haop guard install"
 _CRON_ENTRY = "an @reboot line in the crontab"
 
 
@@ -27,8 +29,19 @@ class Installed:
 
 
 def starter(project: Project) -> Starter | None:
-    """What starts this project's guard at boot. Starts no program."""
-    return "docker" if project.spec.guard_is_service else _installed(project)
+    """What starts this project's guard at boot. An entry for a haop that was removed starts nothing."""
+    if project.spec.guard_is_service:
+        return "docker"
+    found = _installed(project)
+    if not found:
+        return None
+    program = _program(project, found)
+    return found if program == sys.executable or _can_import(program, "haop") else None
+
+
+def install_command(project: Project) -> str:
+    """The command for a guard without a starter. haop does not overwrite a unit with other content."""
+    return _REINSTALL if systemd.enabled_unit(project) else "haop guard install"
 
 
 def _installed(project: Project) -> Starter | None:
@@ -39,24 +52,30 @@ def _installed(project: Project) -> Starter | None:
 
 def obstacle(project: Project) -> tuple[str, str] | None:
     """Why no guard would start at boot, and what to do; None if one would."""
-    if not (found := starter(project)):
+    if project.spec.guard_is_service:
+        return None
+    if not (found := _installed(project)):
         service = f"set service = true under [guard] in {CONFIG}, then: haop up"
         can_be_service = project.spec.deployment.in_containers and not project.placement.no_service
         return "nothing starts the guard", service if can_be_service else "haop guard install"
-    if found == "docker":
-        return None
     if found == "cron" and not cron.is_running():
         return "cron is not running", "enable the service cron or crond"
-    program = cron.program(project) if found == "cron" else systemd.program(project)
-    try:
-        run(
-            (program or "", "-P", "-c", "import haop.cli.guard_process"),
-            environment=process.inherited_environment(),
-            cwd=Path("/"),
-        )
-    except CommandFailed:
-        return f"{found} would start {program}, which cannot run haop", "haop guard uninstall, then haop guard install"
+    program = _program(project, found)
+    if not _can_import(program, "haop.cli.guard_process"):
+        return f"{found} would start {program}, which cannot run haop", _REINSTALL
     return None
+
+
+def _program(project: Project, found: Starter) -> str:
+    return (cron.program(project) if found == "cron" else systemd.program(project)) or ""
+
+
+def _can_import(python: str, module: str) -> bool:
+    try:
+        run((python, "-P", "-c", f"import {module}"), environment=process.inherited_environment(), cwd=Path("/"))
+    except CommandFailed:
+        return False
+    return True
 
 
 def retire(project: Project, progress: Progress) -> None:
@@ -121,7 +140,9 @@ def uninstall(project: Project) -> str | None:
 
 def should_offer(project: Project) -> bool:
     """Whether `haop up` asks: once for each project, and only if the machine has a way."""
-    return not (starter(project) or _answered(project).exists()) and (systemd.is_running() or cron.is_available())
+    if project.spec.guard_is_service or _installed(project) or _answered(project).exists():
+        return False
+    return systemd.is_running() or cron.is_available()
 
 
 def remember_answer(project: Project) -> None:

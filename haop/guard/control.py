@@ -39,7 +39,7 @@ def overview(cluster: Cluster) -> Overview:
     events = [*islice(newest, 5)][::-1]
     state, stalled = (process.status_of(project, guard), process.stalled(project, guard)) if guard else ({}, None)
     cron.verify(project)
-    starter, remedy = boot.starter(project), "haop guard install"
+    starter, remedy = boot.starter(project), boot.install_command(project)
     if starter == "docker" and cluster.runtime.state("guard").state is not State.RUNNING:
         starter, remedy = None, only_up()  # Docker does not start a container that was stopped
     return Overview(guard, state, stalled, idle_reason, events, starter, remedy)

@@ -73,11 +73,12 @@ class GuardFeature(Feature):
             return
         yield from _not_a_service(cluster)
         if not boot.starter(cluster.project):
+            install = boot.install_command(cluster.project)
             # Without a hint, which would change the exit code of `haop status --strict`.
             yield Finding(
                 code="guard-not-installed",
                 severity=Severity.INFO,
-                message="the guard will not survive a reboot; to start it at boot: haop guard install",
+                message=f"the guard will not survive a reboot; to start it at boot: {install}",
             )
         if (guard := process.running_guard(cluster.project)) is None:
             yield Finding(
