@@ -1,4 +1,4 @@
-"""Sends a message to the addresses of `NOTIFY_URLS`, through Apprise or a program; and the heartbeat."""
+"""Sends a message to the addresses of `NOTIFY_URLS`, through Apprise, a webhook or a program; and the heartbeat."""
 
 import hashlib
 import logging
@@ -7,8 +7,10 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import unquote_to_bytes, urlsplit
 
 import requests
+from requests.auth import HTTPBasicAuth
 
 from haop.errors import BadConfiguration, CommandFailed
 from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
@@ -55,7 +57,7 @@ class Recipient:
                 return False
             return True
         if not (service := _service(self.url)):
-            return False
+            return _is_webhook(self.url) and _post(self.url, message)
         if self.part:
             name, index = self.part
             setattr(service, name, [getattr(service, name)[index]])
@@ -92,7 +94,10 @@ def _recipients(number: int, url: str) -> list[Recipient]:
     scheme = url.partition(":")[0]
     if url.startswith(PROGRAM):
         return [Recipient(name=f"{scheme} (address {number})", url=url)]
-    if not (service := _service(url)):
+    service = _service(url)  # first: Apprise knows the https addresses of Slack and others, which need their format
+    if not service and _is_webhook(url):
+        return [Recipient(name=f"{scheme} (address {number})", url=url)]
+    if not service:
         return [Recipient(name=f"address {number}, which Apprise cannot read", url=url, is_readable=False)]
     for name in _LISTS:
         found = getattr(service, name, None)
@@ -102,6 +107,28 @@ def _recipients(number: int, url: str) -> list[Recipient]:
                 for index in range(len(found))
             ]
     return [Recipient(name=f"{scheme} (address {number})", url=url, is_group=len(service) > 1)]
+
+
+def _is_webhook(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        return parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        return False
+
+
+def _post(url: str, message: Message) -> bool:
+    """Post the fields of Apprise's `json://`. That plugin would take the URL's query for its own options."""
+    document = {"version": "1.0", "title": message.title, "message": message.body, "type": message.kind}
+    parts, login = urlsplit(url), None
+    if parts.username is not None:  # as bytes: requests encodes text as Latin-1
+        login = HTTPBasicAuth(unquote_to_bytes(parts.username), unquote_to_bytes(parts.password or ""))
+    try:
+        with requests.post(url, json=document, auth=login, timeout=_SECONDS, stream=True) as answer:
+            # Most redirections turn the request into a GET without the message.
+            return answer.status_code // 100 == 2 and answer.request.method == "POST"
+    except (requests.RequestException, ValueError):  # its text may contain the URL, a secret
+        return False
 
 
 def _service(url: str) -> Any:

@@ -15,7 +15,7 @@ from haop.project import load
 
 pytestmark = pytest.mark.quick
 INIT = ("init", "shop", "--runtime", "compose")
-ADDRESS = "json://127.0.0.1:9/it's-a-$ecret"
+ADDRESS = "http://127.0.0.1:9/it's-a-$ecret"
 
 
 def test_backup_creates_the_folder_and_names_it_in_haop_toml(haop, folder):
@@ -47,7 +47,7 @@ def test_a_terminal_asks_again_after_a_bad_answer_and_does_not_show_the_address(
     answers = [
         (b"Folder for", "shop/in"),
         (b"Folder for", "kept"),
-        (b"Address for", "http://x/y"),
+        (b"Address for", "x/y"),
         (b"Address for", ADDRESS),
     ]
     ours, theirs = pty.openpty()

@@ -13,6 +13,7 @@ class Receiver:
 
     def __init__(self, address: str = "127.0.0.1") -> None:
         self.messages: list[dict[str, str]] = []
+        self.requests: list[tuple[str, str | None]] = []  # the path and the login of each POST
         self.broken = False
         self.refused = 0
         self.beats = 0
@@ -26,6 +27,12 @@ class Receiver:
 
             def do_POST(self) -> None:
                 body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+                outer.requests.append((self.path, self.headers["Authorization"]))
+                if self.path == "/moved":
+                    self.send_response(302)
+                    self.send_header("Location", "/")
+                    self.end_headers()
+                    return
                 if outer.broken:
                     outer.refused += 1
                 else:

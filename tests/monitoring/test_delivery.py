@@ -5,6 +5,7 @@ import json
 import logging
 import sys
 import threading
+from base64 import b64encode
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from urllib.parse import urlsplit
@@ -69,6 +70,32 @@ def test_webhook_gets_title_body_and_type(receiver):
     assert (sent["title"], sent["message"], sent["type"]) == (MESSAGE.title, MESSAGE.body, "failure")
 
 
+def test_plain_webhook_keeps_its_path_query_and_login(receiver, caplog):
+    path = "/a%2Fb/SECRET/?token=SECRET%2B1&format=x&method=get&a=1&a=2"
+    (recipient,) = delivery.recipients([f"http://me:SECRET%40€@{urlsplit(receiver.url).netloc}{path}"])
+    assert (recipient.name, recipient.problem, recipient.send(MESSAGE)) == ("http (address 1)", None, True)
+    assert receiver.requests == [(path, f"Basic {b64encode('me:SECRET@€'.encode()).decode()}")]
+    (sent,) = receiver.messages
+    assert (sent["title"], sent["message"], sent["type"]) == (MESSAGE.title, MESSAGE.body, "failure")
+    receiver.broken = True
+    assert not recipient.send(MESSAGE)
+    assert "SECRET" not in repr(recipient) + caplog.text
+
+
+def test_redirection_that_drops_the_message_is_no_delivery(receiver):
+    (recipient,) = delivery.recipients([f"http://{urlsplit(receiver.url).netloc}/moved"])
+    assert (recipient.send(MESSAGE), len(receiver.requests)) == (False, 1)
+
+
+def test_https_address_of_a_known_service_goes_to_its_plugin(monkeypatch):
+    services = []
+    monkeypatch.delattr(requests.Session, "send")  # nothing may leave this machine
+    monkeypatch.setattr(apprise.Apprise, "notify", lambda sender, **_: services.append(sender[0].service_name))
+    (recipient,) = delivery.recipients([f"https://discord.com/api/webhooks/{'1' * 18}/{'t' * 64}"])
+    recipient.send(MESSAGE)
+    assert services == ["Discord"]
+
+
 def test_type_is_sent_by_an_apprise_without_enums(receiver, monkeypatch):
     """Before 1.9.4, `NotifyType` is a plain class with constants."""
     monkeypatch.setattr(apprise, "NotifyType", type("NotifyType", (), {"FAILURE": apprise.NotifyType.FAILURE}))
@@ -100,7 +127,7 @@ def test_program_gets_title_and_body(tmp_path):
     assert program.with_suffix(".out").read_text() == f"{MESSAGE.title}|{MESSAGE.body}\n"
 
 
-@pytest.mark.parametrize("url", ["https://example.com/services/SECRET", "slack://a/b/SECRET!", "SECRET"])
+@pytest.mark.parametrize("url", ["http://127.0.0.1:port/SECRET", "slack://a/b/SECRET!", "SECRET"])
 def test_invalid_url_is_not_logged(url, monkeypatch):
     log = io.StringIO()
     monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler(log)])
@@ -150,7 +177,7 @@ def test_message_is_sent_once_although_the_state_cannot_be_stored(tmp_path, rece
     assert receiver.titles() == ["shop: db2 is the primary now"]
 
 
-@pytest.mark.parametrize("url", ["http://127.0.0.1:9/hook", "exec:///nonexistent"])
+@pytest.mark.parametrize("url", ["http:///hook", "exec:///nonexistent"])
 def test_no_alert_can_be_sent_to_an_unusable_address(tmp_path, receiver, url):
     def stored(*urls):
         Notifier("shop", delivery.recipients(urls), tmp_path / "state", SYSTEM_CLOCK.now())

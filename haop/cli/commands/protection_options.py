@@ -64,12 +64,12 @@ def _ask_address() -> str | None:
     from haop.model.config.sections import EXAMPLES
     from haop.monitoring import delivery
 
-    question = "Address for alerts, such as slack://, tgram:// or mailto://; not shown (Enter: no alerts)"
+    question = "Address for alerts, such as https://, slack:// or mailto://; not shown (Enter: no alerts)"
     while urls := _ask(question, is_secret=True).split():
         try:
             problem = next((each.problem for each in delivery.recipients(urls) if each.problem), None)
         except BadConfiguration:  # without Apprise here; `haop up` says what the notifier makes of them
-            is_plausible = all("://" in url and not url.startswith(("http://", "https://")) for url in urls)
+            is_plausible = all("://" in url for url in urls)
             problem = None if is_plausible else "it is no address for Apprise"
         if not problem:
             return " ".join(urls)

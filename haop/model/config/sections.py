@@ -29,7 +29,7 @@ _STOPPED_SECONDS = 0.5
 
 NOTIFY_URLS, HEARTBEAT = "NOTIFY_URLS", "HEARTBEAT_URL"  # keys of `.env`: they contain tokens and passwords
 PROGRAM = "exec:///"  # an address that is a program
-EXAMPLES = f"examples for {NOTIFY_URLS} in .env: slack:// tgram:// mailto:// json:// (a webhook): https://appriseit.com"
+EXAMPLES = f"examples for {NOTIFY_URLS} in .env: slack:// tgram:// mailto:// https:// (webhook): https://appriseit.com"
 
 PSQL_SETTING = "psql_superuser = true under [compatibility] in haop.toml"
 # By action and outcome: the values that the first release had for the same event.
