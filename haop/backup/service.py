@@ -74,8 +74,9 @@ class BackupService:
                     else Hint("haop up; if it ends again: haop logs", "up")
                 )
                 raise Refused("the backup service is not running", hint=hint)
-        services = cluster.services()
-        return [cls(cluster, found[name], services[name]) for name in names or found]
+        if not running:
+            cluster.services()  # a new cluster gets its CA certificate
+        return [cls(cluster, found[name], cluster.sidecar(name)) for name in names or found]
 
     @property
     def name(self) -> str:

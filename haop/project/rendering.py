@@ -7,8 +7,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from pathlib import Path
-
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
+from typing import TYPE_CHECKING
 
 from haop.features import sidecar_kinds
 from haop.model import settings
@@ -24,6 +23,9 @@ from haop.project import Project
 from haop.project.names import GUEST_CLIENT
 from haop.project.placement import HOMES
 from haop.system.files import shipped
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
 
 # Also with the builtin provider, text search and pg_trgm ask LC_CTYPE what a letter is; "C" knows only ASCII.
 _LOCALE = "--locale=C.UTF-8"
@@ -283,8 +285,10 @@ def _toml(text: str) -> str:
 
 
 @cache  # it takes longer to compile a template than to render it
-def _environment(*, escaping: bool = False) -> Environment:
+def _environment(*, escaping: bool = False) -> "Environment":
     """Finds a template by its path, or by its name alone in any feature's folder: `node.sh.j2` renders `node.sh`."""
+    from jinja2 import Environment, FileSystemLoader, StrictUndefined  # noqa: PLC0415 - `haop status` may load this module
+
     templates = shipped("templates")
     environment = Environment(
         loader=FileSystemLoader([templates, *sorted(path for path in templates.iterdir() if path.is_dir())]),
