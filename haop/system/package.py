@@ -5,13 +5,16 @@ The code is in no image: then `stack/`, which users commit, would need a copy, a
 
 import hashlib
 import io
-from collections.abc import Mapping
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
 from haop.system.files import shipped
 
 ARCHIVE = "haop.zip"  # beside the secrets of each service that runs haop's code
+_SEAL_BYTES = 64  # the zip file's comment, with which it ends
 
 
 @cache
@@ -23,7 +26,18 @@ def archive() -> bytes:
     with zipfile.ZipFile(buffer, "w") as file:
         for name, content in _files().items():
             file.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED)
-    return buffer.getvalue()
+        file.comment = bytes(_SEAL_BYTES)
+    body = buffer.getvalue()[:-_SEAL_BYTES]
+    return body + _seal(body)
+
+
+def archive_for(path: Path) -> bytes:
+    """The file's own content if it is an undamaged archive of this code: that spares the compression."""
+    with suppress(OSError):
+        content = path.read_bytes()
+        if content.endswith(_seal(content[:-_SEAL_BYTES])):
+            return content
+    return archive()
 
 
 @cache
@@ -32,12 +46,24 @@ def digest() -> str:
     return hashlib.sha256(b"\0".join(name.encode() + content for name, content in _files().items())).hexdigest()
 
 
+def _seal(body: bytes) -> bytes:
+    return hashlib.sha256(digest().encode() + body).hexdigest().encode()
+
+
 def _files() -> Mapping[str, bytes]:
     """The files by their paths in a wheel; a checkout has two of its folders beside the package."""
     roots = {"haop": Path(__file__).parents[1], **{f"haop/{name}": shipped(name) for name in ("templates", "compose")}}
-    paths = {f"{top}/{path.relative_to(root)}": path for top, root in roots.items() for path in root.rglob("*")}
-    return {
-        name: path.read_bytes()
-        for name, path in sorted(paths.items())
-        if path.is_file() and "/__pycache__/" not in name and "/." not in name
-    }
+    files = {name: content for top, root in roots.items() for name, content in _below(str(root), top)}
+    return dict(sorted(files.items()))
+
+
+def _below(folder: str, prefix: str) -> Iterator[tuple[str, bytes]]:
+    """Without pathlib, which takes five times as long."""
+    for entry in list(os.scandir(folder)):
+        if entry.name.startswith(".") or entry.name == "__pycache__":
+            continue
+        if entry.is_dir(follow_symlinks=False):
+            yield from _below(entry.path, f"{prefix}/{entry.name}")
+        elif entry.is_file():
+            with io.FileIO(entry) as file:
+                yield f"{prefix}/{entry.name}", file.readall()

@@ -120,7 +120,7 @@ def _write_secrets(folder: Path, service: Service) -> None:
     """Write one file per secret. Containers of earlier releases mount these files, so they are changed in place."""
     files = {str(name): text.encode() for name, text in service.secrets.items()}
     if service.runs_haop:
-        files[package.ARCHIVE] = package.archive()
+        files[package.ARCHIVE] = package.archive_for(folder / package.ARCHIVE)
     if files:
         folder.mkdir(mode=0o700, exist_ok=True)
     for name, content in files.items():
