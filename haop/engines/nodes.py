@@ -191,7 +191,7 @@ def verify_replay(nodes: Nodes, observed: ClusterStatus) -> None:
         DeadlineExceeded: a standby has not.
     """
     assert observed.primary
-    with connected(observed.primary.endpoint, nodes.accounts.admin, answer_seconds=10) as connection:
+    with nodes.sessions.borrowed(observed.primary.endpoint, nodes.accounts.admin, answer_seconds=10) as connection:
         token = replication.write_token(connection, f"haop {SYSTEM_CLOCK.now().isoformat()}")
     await_replay(nodes, token, observed.replaying)
 
@@ -203,7 +203,7 @@ def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> 
         DeadlineExceeded: a standby has not.
     """
     for standby in standbys:
-        with connected(standby.endpoint, nodes.accounts.admin) as connection:
+        with nodes.connected(standby.name) as connection:
             wait_until(
                 partial(replication.replayed, connection, position),
                 deadline=_REPLAY_SECONDS,

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import replace
 from itertools import product
 
+from haop.agent import maintenance
 from haop.engines.nodes import Nodes, observe_after_stall
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import StartupResponse
@@ -28,6 +29,8 @@ def maintenance_session(nodes: Nodes, primary: str) -> Iterator[BoundedConnectio
     with connect_to_primary(nodes, primary) as connection:
         connection.execute("SET synchronous_commit = local")
         roles.ensure_maintenance_database(connection)
+        if connection.info.dbname != maintenance.DATABASE:
+            connection.close()  # or it would be used again
     with connect_to_primary(nodes, primary) as connection:
         connection.execute("SET synchronous_commit = local")
         yield connection
@@ -35,8 +38,9 @@ def maintenance_session(nodes: Nodes, primary: str) -> Iterator[BoundedConnectio
 
 def end_fallback_sessions(nodes: Nodes) -> None:
     """Make lasting sessions that are older than haop's own database reconnect to it."""
+    nodes.sessions.close_idle()  # this command's own may be as old
     for node in nodes.observe().reachable:
-        with suppress(ConnectionFailed), connected(node.endpoint, nodes.accounts.admin) as connection:
+        with suppress(ConnectionFailed), nodes.connected(node.name) as connection:
             connection.execute(query("fallback_sessions"))
 
 
@@ -102,7 +106,7 @@ def primary_of(nodes: Nodes) -> str:
 
 def connect_to_primary(nodes: Nodes, primary: str) -> AbstractContextManager[BoundedConnection]:
     """A connection to the primary, with a timeout of a minute."""
-    return connected(nodes.runtime.endpoint(primary), nodes.accounts.admin, answer_seconds=60)
+    return nodes.sessions.borrowed(nodes.runtime.endpoint(primary), nodes.accounts.admin, answer_seconds=60)
 
 
 def restore_access(nodes: Nodes) -> bool:

@@ -17,7 +17,7 @@ from haop.model.status import ClusterStatus
 from haop.monitoring import planned_stop, stored
 from haop.monitoring.config import INSTALL_APPRISE, SOCKET, STATE_FILE, Monitoring, Notify, service_name
 from haop.postgres import roles
-from haop.postgres.connection import connected, query
+from haop.postgres.connection import query
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -44,7 +44,7 @@ class MonitoringFeature(Feature):
         primary = cluster.engine.observe().primary
         with nullcontext() if wanted else suppress(ConnectionFailed):
             if primary:
-                with connected(primary.endpoint, cluster.accounts.admin) as link:
+                with cluster.accounts.sessions.borrowed(primary.endpoint, cluster.accounts.admin) as link:
                     link.execute("SET synchronous_commit = local")
                     link.execute(query("monitoring/exporter" if wanted else "monitoring/exporter_gone"))
                     if wanted:

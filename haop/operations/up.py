@@ -68,7 +68,7 @@ def up(
     attempt = partial(
         _up, progress=progress, consent=consent, prune=prune, accept_loss=accept_loss, declarations=declarations
     )
-    with outage.watched(cluster, progress):
+    with cluster.accounts.sessions.reusing(), outage.watched(cluster, progress):
         cluster = follow_changes(cluster, progress)
         try:
             with placement.kept_on_error(cluster.project):
@@ -112,7 +112,7 @@ def _up(
     if rearrangement:
         rearrangement.run(progress, ignore_event)
     new_nodes = [name for name, found in states.items() if found.state is State.ABSENT]
-    with ExitStack() as recorded:
+    with cluster.accounts.sessions.reusing(), ExitStack() as recorded:  # an edited cluster has sessions of its own
         with orphans.never_promoted(cluster, orphan_names):
             with claims.claim(cluster.project, new_nodes, cloning=True):
                 cluster, outdated = apply(cluster, progress, services)
@@ -250,7 +250,9 @@ def _restart_outdated(
     changes = cluster.engine.pending(outdated)
     if not changes:
         return status.observe(cluster)
-    if not consent(_restart_plan(cluster, changes)):
+    plan = _restart_plan(cluster, changes)
+    cluster.accounts.sessions.close_idle()  # the answer may take long
+    if not consent(plan):
         assessment = status.observe(cluster)
         return replace(assessment, findings=(*assessment.findings, _restart_needed(changes)))
     nodes = {node.name for node in cluster.project.spec.nodes}

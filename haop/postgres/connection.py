@@ -296,6 +296,18 @@ class Sessions:
                 if self._open_blocks and not session.closed and self._idle.setdefault(endpoint, session) is session:
                     closing.pop_all()
 
+    @contextmanager
+    def borrowed(
+        self, endpoint: Endpoint, login: Login, *, answer_seconds: float = ANSWER_SECONDS
+    ) -> Iterator[BoundedConnection]:
+        """Like `connected`, for a caller that changes the session's settings: they are reset afterwards."""
+        with self.connected(endpoint, login, answer_seconds=answer_seconds) as session:
+            yield session
+            try:
+                session.execute("DISCARD ALL")
+            except psycopg.Error:  # the caller's work is done
+                session.close()
+
     def prepare(self, endpoint: Endpoint, login: Login, warm_up: Callable[[BoundedConnection], object]) -> None:
         """Open a spare session for a `reusing` block that begins within seconds. Call it again to keep the session.
 

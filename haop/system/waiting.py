@@ -64,12 +64,8 @@ def wait_until(
     return answer
 
 
-def wait_for_call(call: Callable[[], T], *, deadline: float, waiting_for: str, progress: WorkProbe) -> T:
-    """Return the result of a blocking call, which has a thread of its own; the arguments are those of `wait_until`.
-
-    Raises:
-        DeadlineExceeded: the deadline passed. The call goes on, until it ends or haop exits.
-    """
+def in_background(call: Callable[[], T], *, name: str) -> Future[T]:
+    """Start a call in a thread of its own. Unlike that of a pool, it does not delay the exit after Ctrl-C."""
     result: Future[T] = Future()
 
     def work() -> None:
@@ -78,8 +74,18 @@ def wait_for_call(call: Callable[[], T], *, deadline: float, waiting_for: str, p
         except BaseException as error:  # noqa: BLE001 - raised again in the caller's thread
             result.set_exception(error)
 
+    threading.Thread(target=work, name=name, daemon=True).start()
+    return result
+
+
+def wait_for_call(call: Callable[[], T], *, deadline: float, waiting_for: str, progress: WorkProbe) -> T:
+    """Return the result of a blocking call, which has a thread of its own; the arguments are those of `wait_until`.
+
+    Raises:
+        DeadlineExceeded: the deadline passed. The call goes on, until it ends or haop exits.
+    """
     limit = _Deadline(deadline, waiting_for, None, progress, SYSTEM_CLOCK)
-    threading.Thread(target=work, name=waiting_for, daemon=True).start()
+    result = in_background(call, name=waiting_for)
     while not result.done():
         wait([result], timeout=min(limit.check(), _LONGEST_PAUSE))
     return result.result()

@@ -18,7 +18,7 @@ from haop.model.server import Role
 from haop.model.service import Service, ServiceState, State
 from haop.model.status import FULL, ClusterStatus, Unreachable, blockage, no_primary_error, remedy
 from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.connection import BoundedConnection
 from haop.postgres.settings import with_user
 from haop.project import claims, guard_hold, intent
 from haop.system.progress import Progress
@@ -381,7 +381,7 @@ def _converge_passwords(members: Members, primary: BoundedConnection) -> None:
     primary_setup.set_passwords(members, primary)
     members.runtime.refresh([node.name for node in members.spec.nodes])
     for standby in members.observe().standbys:
-        with connected(standby.endpoint, members.accounts.admin) as connection:
+        with members.connected(standby.name) as connection:
             if upstream := with_user(replication.upstream(connection), secrets.replication_user, primary.info.dbname):
                 replication.follow(connection, upstream, members.spec.node(standby.name).slot)
     primary_setup.remember(members.project, secrets)

@@ -12,7 +12,6 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.postgres import control, replication
-from haop.postgres.connection import connected
 from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = 60.0
@@ -81,7 +80,7 @@ def repoint_standbys(members: Members, *, but: Collection[str] = ()) -> None:
     """Repoint standbys that still follow a former primary, and clean up after promotions that failed."""
     status = members.observe()
     if primary := status.primary:
-        with connected(primary.endpoint, members.accounts.admin) as connection:
+        with members.connected(primary.name) as connection:
             replication.fill_histories(connection)
         for node in status.nodes:
             if not isinstance(node, Reachable) and node.name not in but:

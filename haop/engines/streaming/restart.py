@@ -12,7 +12,7 @@ from haop.errors import HaopError, PrimaryChanged, Refused
 from haop.model import external_files
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
-from haop.model.settings import Restarts
+from haop.model.settings import Pending, Restarts
 from haop.model.status import ClusterStatus, Reachable, no_primary_error
 from haop.postgres import settings
 from haop.project import claims, guard_hold
@@ -25,9 +25,7 @@ _START_SECONDS = 300.0
 
 def pending(members: Members, outdated: Collection[str] = ()) -> Restarts:
     """Everything that needs a restart, on the nodes that answer."""
-    changes = {
-        node.name: settings.pending(node.endpoint, members.accounts.admin) for node in members.observe().reachable
-    }
+    changes = {node.name: _pending_on(members, node.name) for node in members.observe().reachable}
     return Restarts(settings=changes, outdated=tuple(outdated))
 
 
@@ -43,7 +41,7 @@ def unblock(members: Members, progress: Progress) -> None:
     """Restart standbys whose replay is paused because a setting is lower than on the primary."""
     observed = members.observe()
     for standby in observed.standbys:
-        changes = settings.pending(standby.endpoint, members.accounts.admin)
+        changes = _pending_on(members, standby.name)
         if any(each.raised for each in changes) and settings.replay_paused(standby.endpoint, members.accounts.admin):
             _restart(members, standby.name, progress)
 
@@ -191,3 +189,8 @@ def _primary(members: Members) -> str:
     if not observed.primary:
         raise no_primary_error(observed, "a restart needs one primary that answers", "see what to do: haop status")
     return observed.primary.name
+
+
+def _pending_on(members: Members, name: str) -> tuple[Pending, ...]:
+    with members.connected(name) as connection:
+        return settings.read_pending(connection)
