@@ -145,7 +145,7 @@ def _apprise() -> Any:
         import apprise  # noqa: PLC0415 - an extra, and takes 300 ms
     except ImportError as error:
         raise BadConfiguration("Apprise is not installed", hint=INSTALL_APPRISE) from error
-    logging.getLogger("apprise").propagate = False  # its warnings quote tokens
+    logging.getLogger("apprise").setLevel(logging.CRITICAL + 1)  # its messages quote tokens
     return apprise
 
 
