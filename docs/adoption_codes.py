@@ -29,10 +29,11 @@ REFUSALS = {
 NOTES = """\
 ## Notes in the plan
 
-The plan lists these under "notes". None of them stops the adoption.
+None of these stops the adoption. A note on a risk to your data, or to the access to them, is in every plan.
+`--dry-run`, `-v` and `--json` show all notes in full.
 
-| code | means |
-|---|---|"""
+| code | means | in every plan |
+|---|---|---|"""
 FATES = (
     "The nodes get it; of `deploy`, only the limits.",
     "It stays with the service, which is the endpoint.",
@@ -59,7 +60,9 @@ def page() -> str:
         lines += [f"\n{introduction}\n\n| code | the database | do |\n|---|---|---|"]
         refusals = (each for each in catalogue.remarks("refusals") if each.only == only)
         lines += [row(f"`{each.code}`", each.meaning, each.remedy) for each in refusals]
-    lines += [f"\n{NOTES}", *(row(f"`{each.code}`", note_text(each)) for each in catalogue.remarks("notes"))]
+    lines += [f"\n{NOTES}"]
+    for note in catalogue.remarks("notes"):
+        lines += [row(f"`{note.code}`", note_text(note), "yes" if note.brief else "no")]
     lines += ["\n## Keys of the service\n\n| what becomes of it | keys of Compose |\n|---|---|"]
     for fate, text in zip(Fate, FATES, strict=True):
         lines += [row(text, ", ".join(f"`{key}`" for key in KEYS if KEYS[key] is fate))]

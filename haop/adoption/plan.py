@@ -244,6 +244,10 @@ def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption
         Refused: the settings of the old server do not allow them.
     """
     adoption = replace(adoption, protection=protection)
+    if protection.is_same_disk:
+        message = f"{protection.backup} is on the disk of the database: if it fails, both are gone"
+        hint = "later, add [offsite] to haop.toml"
+        adoption = replace(adoption, remarks=(*adoption.remarks, Remark(code="same-disk", message=message, hint=hint)))
     check_config(files(adoption)[CONFIG])
     return adoption
 

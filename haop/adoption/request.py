@@ -4,13 +4,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from shlex import quote
 
-from haop.adoption import adopt, afresh, put_back, repair
+from haop.adoption import adopt, afresh, put_back, repair, summary
 from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
-from haop.errors import HaopError
+from haop.errors import HaopError, Refused
 from haop.model.finding import Severity
 from haop.model.hint import Hint
 from haop.operations.status import Assessment
+from haop.project import load, location
 from haop.system.dialogue import Operator, on_interrupt
 
 
@@ -22,26 +23,38 @@ def container_name(plan: Adoption | Record) -> str:
     return plan.container if isinstance(plan.container, str) else plan.container.name
 
 
+def short_path(root: Path) -> str:
+    """The project's folder, from the operator's if it is below that."""
+    return str(root.relative_to(Path.cwd()) if root.is_relative_to(Path.cwd()) else root)
+
+
+def command_for(root: Path, plan: Adoption | Record) -> str:
+    """`haop`, with -C unless it finds the project from the operator's folder after the adoption."""
+    try:
+        is_found = location.find(Path.cwd()) == root
+    except (Refused, OSError):
+        is_found = Path.cwd() == (root.parent if plan.override else root)
+    return "haop" if is_found else f"haop -C {quote(short_path(root))}"
+
+
 def run(root: Path, plan: Adoption | Record, passwords: Sequence[str], operator: Operator) -> None:
     """Ask, then adopt, or complete an adoption.
 
     Raises:
         HaopError: the data are in the cluster, but the application cannot work.
     """
-    edit = f", append to {Path(plan.override.file).name}," if plan.override and plan.override.copy else ""
-    verb = "copy" if plan.dump else "use"
-    question = f"Stop {container_name(plan)}{edit} and {verb} its data for db1 of the cluster in {root}?"
+    question = "Stop the database, and adopt it?"
     if not isinstance(plan, Adoption) and plan.moved:
         question = f"The cluster in {root} has the data of {container_name(plan)}. Complete the adoption?"
     operator.confirm(question)
-    back = "haop adopt --undo" if plan.override else f"haop -C {quote(str(root))} adopt --undo"
-    ways_on = f"to go on, run the same command again; to remove what it has made: {back}"
+    haop = command_for(root, plan)
+    ways_on = f"to go on, run the same command again; to remove what it has made: {haop} adopt --undo"
     with on_interrupt(operator.remark, lambda: ways_on):
         assessment = adopt.execute(root, plan, operator, passwords)
-    _report(operator, assessment, "the data are in the cluster", "; to go back: haop adopt --undo")
-    folder = root.parent if plan.override else root
-    start = "" if folder == Path.cwd() else f"cd {quote(str(folder))} && "
-    operator.remark(f"adopted; next: {start}haop status, then haop drill failover")
+    _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo")
+    operator.remark("")
+    for line in summary.lines(load(root).spec, assessment, haop):
+        operator.remark(line)
 
 
 def run_repair(plan: repair.Repair, operator: Operator) -> None:
@@ -75,6 +88,10 @@ def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
         f"plan: delete all data of the service {service} (the cluster {cluster.project.spec.name}), and its added roles"
     )
     operator.remark("then create the database POSTGRES_DB, and run the service's init scripts")
+    if cluster.project.spec.sidecars.get("backup"):
+        operator.remark("the backups stay: haop restore can return to the time before")
+    else:
+        operator.remark("haop has no backups of these data, so this cannot be undone")
     if dry_run:
         return
     operator.confirm_name("This deletes the application's data.", cluster.project.spec.name)

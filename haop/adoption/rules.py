@@ -135,7 +135,8 @@ def decide(
             *_access_remarks(server, spec, database, known),
             *(_service_remarks if choices.in_place else _address_remarks)(old, server, spec),
             *surroundings.remarks(old, server, spec.compose, taken, choices.service),
-            *_container_remarks(old, spec),
+            *(() if choices.in_place else _volume_remarks(old, taken)),
+            *_archive_remarks(spec),
             *_reader_remarks(old, spec),
             *(_dump_remarks(old, server, dump, taken) if dump else ()),
             *_data_remarks(server, spec, dropped),
@@ -287,12 +288,12 @@ def _access_remarks(
         yield Remark(
             code="tls",
             message="its certificate is replaced by one of the cluster's own certificate authority",
-            hint="in clients that verify it, set sslrootcert=.haop/tls/ca.crt",
+            hint="in clients that verify it, set sslrootcert to the file .haop/tls/ca.crt of haop's folder",
         )
 
 
 def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> Iterator[Remark]:
-    """Remarks on the changed address and the old Compose project."""
+    """Remarks on the changed address."""
     address, published = old.published.get(server.port, ("", 0))
     port, backup_containers = spec.nodes[0].port, ", ".join(old.backup_containers)
     if published and address not in {"127.0.0.1", "::1"}:
@@ -316,13 +317,6 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
             message=f"{backup_containers} seems to back it up, and can no longer reach it as {old.service or old.name}",
             hint="connect it to the new address and check its next dump; or use haop's own backups: "
             "[backup] in haop.toml",
-        )
-    if old.stack and not old.needs_dump:
-        yield Remark(
-            code="old-stack",
-            message=f"the Compose project {old.stack} still declares it: "
-            "`down --volumes` there deletes the volume if unused",
-            hint=f"remove {old.service} from that compose.yaml, and mark its volume `external: true`",
         )
 
 
@@ -359,7 +353,7 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
         )
     yield Remark(
         code="data-stay",
-        message="docker compose down --volumes deletes no data of the database, although it prints Removed",
+        message="docker compose down --volumes deletes no data of the database, even if it prints Removed",
         hint=Hint("to start with an empty database: haop adopt --afresh", "adopt"),
     )
     yield Remark(
@@ -375,18 +369,35 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
     )
 
 
-def _container_remarks(old: OldContainer, spec: ClusterSpec) -> Iterator[Remark]:
+def _archive_remarks(spec: ClusterSpec) -> Iterator[Remark]:
     if spec.parameters.get("archive_mode", "off") != "off":
         yield Remark(
             code="archiving",
             message="archive_command is carried over: if it fails in the new containers, WAL fills the disk",
             hint="check that it works there: SELECT * FROM pg_stat_archiver",
         )
-    if any(mount.anonymous for mount in old.mounts) and not old.needs_dump:
+
+
+def _volume_remarks(old: OldContainer, taken: AdoptedVolume) -> Iterator[Remark]:
+    """The commands that can delete the volume of a container that is kept."""
+    if old.needs_dump or taken.volume.startswith("/"):
+        return
+    is_anonymous = any(mount.anonymous and mount.source == taken.volume for mount in old.mounts)
+    if old.stack:
+        hint = f"remove {old.service} from that Compose file"
+        if not is_anonymous:
+            hint += ", and mark its volume `external: true`"
+        yield Remark(
+            code="old-stack",
+            message=f"the Compose project {old.stack} still declares it: "
+            "`down --volumes` there deletes the volume, unless it is in use or external",
+            hint=hint,
+        )
+    if is_anonymous:
         yield Remark(
             code="anonymous-volume",
-            message="its volume is anonymous: `docker rm -v` or `docker volume prune` deletes it while the "
-            "cluster is down",
+            message="its volume is anonymous: while the cluster is down, `docker rm -v` deletes it, and so does "
+            "`docker volume prune` once the old container is gone",
             hint="do not run these commands",
         )
 
@@ -417,7 +428,7 @@ def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken
     yield Remark(
         code="old-volume",
         message=f"{taken.volume} keeps the data of today: if the old container or service is started, it serves those",
-        hint="delete that volume when you no longer need the way back",
+        hint="delete it when you no longer need the way back",
     )
     if dump.rejected:
         yield Remark(

@@ -74,6 +74,7 @@ class Remark:
     meaning: str
     remedy: str = ""
     only: Literal["dump", "in-place"] | None = None  # the kind of adoption that can have it
+    brief: str = ""  # one row for the short plan; only for a note on a risk to data or to access
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

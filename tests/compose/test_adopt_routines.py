@@ -92,6 +92,7 @@ def test_cold_copy_from_before_the_adoption_can_be_put_back(haop, folder):
         stack.compose("down")
         assert (running_nodes(stack), list(folder.glob("pg/**/postmaster.pid"))) == ([], [])
         assert "stopped-with-stack" in findings(haop)
+        assert ((done := haop("status")).code, "error:" in done.out, "to start:" in done.out) == (4, False, True), done
         put_back(stack, "before")
         stack.compose("up", "--detach", "db")
         await_put_back(haop)

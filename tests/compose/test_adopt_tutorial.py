@@ -58,6 +58,7 @@ def test_the_adoption_tutorial_runs_as_printed(haop: Haop, folder: Path) -> None
             assert f"reuse volume {name}_data for db1" in plan
             for question in ("stop and start with your stack", "Folder for", "Address for alerts"):
                 assert (question in plan, question in adoption) == (False, True)
+            assert "not protected against" in adoption
             (status,) = printed_by(screens, "haop status")
             assert re.search(r"is healthy .* db1 \S+ primary .* db2 \S+ standby streaming", status), status
             (drill,) = printed_by(screens, "haop drill failover")

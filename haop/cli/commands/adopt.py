@@ -1,5 +1,6 @@
 """adopt: turn a running PostgreSQL container into a cluster."""
 
+import os
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -16,6 +17,8 @@ from haop.errors import Refused
 from haop.model.hint import Hint
 
 if TYPE_CHECKING:
+    from haop.adoption.late_options import LateOptions
+    from haop.adoption.record import Record
     from haop.adoption.repair import Repair
 
 _NODES = 2
@@ -36,7 +39,7 @@ def adopt(
         typer.Option("--file", "-f", metavar="FILE", help="Compose file that you start the stack with; repeatable."),
     ] = None,
     name: Annotated[str | None, typer.Option(help="Name of the cluster; default: the folder's name.")] = None,
-    nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = _NODES,
+    nodes: Annotated[int | None, typer.Option(min=2, max=9, help=f"Number of nodes; default: {_NODES}.")] = None,
     first_port: Annotated[
         int | None, typer.Option(min=1024, max=65500, help="Port of db1; default: a free one, or with DIR the old one.")
     ] = None,
@@ -63,6 +66,7 @@ def adopt(
     discard_files: Annotated[bool, typer.Option("--discard-files", help="Delete such files instead.")] = False,
     afresh: Annotated[bool, typer.Option("--afresh", help="Delete all data: start with an empty database.")] = False,
     undo: Annotated[bool, typer.Option("--undo", help="Give back the single container.")] = False,
+    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show the whole plan, with all notes.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
@@ -101,7 +105,9 @@ def adopt(
     actions = {"--undo": undo, "--use-files": use_files, "--discard-files": discard_files, "--afresh": afresh}
     if chosen := [action for action, is_given in actions.items() if is_given]:
         settings = (directory, name, first_port, database, passfile, postgres, image, backup, stop_with_stack)
-        _require_alone(chosen, has_settings=bool(file) or nodes != _NODES or any(each is not None for each in settings))
+        _require_alone(
+            chosen, has_settings=bool(file) or nodes not in {None, _NODES} or any(each is not None for each in settings)
+        )
         _require_project(ctx, "nothing to undo: " if undo else "")
         if undo:
             _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
@@ -112,20 +118,23 @@ def adopt(
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
     from haop.adoption import lost_folder, repair, request
     from haop.adoption import plan as planning
+    from haop.adoption.late_options import LateOptions
     from haop.adoption.record import Adoption, Record
     from haop.cli.output import adopt as results
 
     base, files = planning.with_named_files(container, folder(ctx), file or ())
     become_owner((base / (directory or "")).resolve())
+    backups = Path(os.path.realpath(folder(ctx) / os.path.expanduser(backup))) if backup else None  # noqa: PTH111 - it never raises
+    late = LateOptions(nodes=nodes, backup=backups, name=name, database=database, first_port=first_port)
     if not directory and (lost := lost_folder.find(container, base)):
-        _repair(repair.plan(lost.root, lost.record, files, lost), dry_run=dry_run, yes=yes, as_json=as_json)
+        _repair(repair.plan(lost.root, lost.record, files, lost), late, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     may_ask = not (yes or dry_run or as_json)
     passwords = planning.read_passfile(passfile) if passfile else ()
     options = planning.AdoptOptions(
         name=name,
         files=files,
-        nodes=nodes,
+        nodes=nodes or _NODES,
         first_port=first_port,
         database=database,
         postgres=postgres,
@@ -135,27 +144,51 @@ def adopt(
         ask_to_stop_with_stack=lambda: may_ask and _ask_to_stop_with_stack(),
     )
     root, plan = planning.plan(container, base, directory, options, Terminal())
-    if isinstance(plan, Record) and plan.override and request.is_complete(plan):
-        _repair(repair.plan(root, plan, files), dry_run=dry_run, yes=yes, as_json=as_json)
+    is_done = request.is_complete(plan)
+    if isinstance(plan, Record) and plan.override and is_done:
+        _repair(repair.plan(root, plan, files), late, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     if isinstance(plan, Adoption):
-        protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask)
+        protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
         plan = planning.with_protection(plan, protection)
-    show(results.planned(plan, None if directory else container), as_json)
-    is_done = request.is_complete(plan)
+    else:
+        _report_unmet(late, root, plan, refuses=is_done)
+    named_alone, haop = None if directory else container, request.command_for(root, plan)
+    if isinstance(plan, Record) or dry_run or verbose or ctx.find_root().params["verbose"]:
+        show(results.planned(plan, named_alone, haop), as_json)
+    else:
+        show(results.short_plan(plan, named_alone, haop, request.short_path(root)), as_json)
     if not (dry_run or is_done):
         request.run(root, plan, passwords, Terminal(yes))
     show(results.adopted(root, plan, done=is_done or not dry_run), as_json)
 
 
-def _repair(plan: "Repair", *, dry_run: bool, yes: bool, as_json: bool) -> None:
+def _repair(plan: "Repair", late: "LateOptions", *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop.adoption import request
     from haop.cli.output import adopt as results
 
-    show(results.repair_plan(plan), as_json)
+    if not plan.lost:
+        _report_unmet(late, plan.root, plan.record, refuses=not plan.problem)
+    show(results.repair_plan(plan, request.command_for(plan.root, plan.record)), as_json)
     if plan.problem and not dry_run:
         request.run_repair(plan, Terminal(yes))
+        if plan.lost:  # haop.toml was missing before
+            _report_unmet(late, plan.root, plan.record, refuses=False)
     show(results.repaired(plan, done=not (plan.problem and dry_run)), as_json)
+
+
+def _report_unmet(late: "LateOptions", root: Path, record: "Record", *, refuses: bool) -> None:
+    """A command with work to do only warns: the database may be down until that work is done."""
+    from haop.adoption import request
+    from haop.project import CONFIG, load
+
+    config, haop = request.short_path(root / CONFIG), request.command_for(root, record)
+    unmet = [*late.unmet(load(root).spec, config, haop)]
+    refusal = unmet.pop(0) if unmet and refuses else None
+    for message, hint in unmet:
+        Terminal().warn(message, hint)
+    if refusal:
+        raise Refused(refusal[0], hint=refusal[1])
 
 
 def _require_alone(actions: list[str], *, has_settings: bool) -> None:
@@ -179,7 +212,7 @@ def _require_project(ctx: typer.Context, prefix: str) -> None:
 
 
 def _ask_to_stop_with_stack() -> bool:
-    question = "Shall the database stop and start with your stack, so that a copy of its stopped volume stays safe?"
+    question = "Shall the database stop and start with your stack, as before?"
     return sys.stdin.isatty() and sys.stderr.isatty() and typer.confirm(question, default=True, err=True)
 
 

@@ -18,7 +18,9 @@ BackupOption = Annotated[
 ]
 
 
-def choose(backup: str | None, base: Path, project: Path, *, may_ask: bool, is_remote: bool = False) -> "Protection":
+def choose(
+    backup: str | None, base: Path, project: Path, *, may_ask: bool, is_remote: bool = False, warns: bool = True
+) -> "Protection":
     """Check the folder; on a terminal, ask for what is missing. Changes nothing.
 
     Args:
@@ -27,6 +29,7 @@ def choose(backup: str | None, base: Path, project: Path, *, may_ask: bool, is_r
         project: the folder of the new project.
         may_ask: whether questions are wanted.
         is_remote: whether the folder is on one of several hosts.
+        warns: whether to warn of a folder on the database's disk; a plan has a note instead.
 
     Raises:
         Refused: the folder of --backup cannot be used.
@@ -40,7 +43,7 @@ def choose(backup: str | None, base: Path, project: Path, *, may_ask: bool, is_r
             chosen = _with_folder(text, base, project, is_remote=is_remote)
         except Refused as error:
             Terminal().warn(error.message, error.hint)
-    if chosen.is_same_disk:
+    if chosen.is_same_disk and warns:
         Terminal().warn(
             f"{chosen.backup} is on the disk of the database: if it fails, both are gone",
             "later, add [offsite] to haop.toml",
@@ -64,7 +67,7 @@ def _ask_address() -> str | None:
     from haop.model.config.sections import EXAMPLES
     from haop.monitoring import delivery
 
-    question = "Address for alerts, such as https://, slack:// or mailto://; not shown (Enter: no alerts)"
+    question = "Address for alerts, such as https:// or mailto://; not shown (Enter: none)"
     while urls := _ask(question, is_secret=True).split():
         try:
             problem = next((each.problem for each in delivery.recipients(urls) if each.problem), None)

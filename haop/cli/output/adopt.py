@@ -2,9 +2,11 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, replace
+from math import ceil
 from pathlib import Path
 from typing import Any
 
+from haop import catalogue
 from haop.adoption.record import Adoption, Override, Record, Remark
 from haop.adoption.repair import Repair
 from haop.adoption.request import container_name
@@ -12,25 +14,54 @@ from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.cli.output import Result
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.text import elapsed_seconds
+from haop.model.wrapping import columns, wrap
 from haop.project import Project
 
+_COLUMNS = 80
+_PLAN_ROWS = 17  # of 24; the others have the command, four questions, and their answers
+_REHEARSAL_ROWS = 2  # the steps before the plan of a dump
+_USUAL_NOTES = {"data-stay", "hot-copy", "same-disk"}  # their whole text names nothing that the owner must look up
 
-def planned(plan: Adoption | Record, named_alone: str | None) -> Result:
-    """`named_alone` is what the operator has asked to adopt, unless a folder was named, too."""
+
+def planned(plan: Adoption | Record, named_alone: str | None, haop: str = "haop") -> Result:
+    """The whole plan.
+
+    Args:
+        plan: or the record of an adoption that has begun.
+        named_alone: the name that the operator has asked to adopt, unless a folder was named, too.
+        haop: the beginning of a command that finds the project from the operator's folder.
+    """
     if not isinstance(plan, Adoption):
-        return Result(_resume_lines(plan))
-    lines, old = _plan_lines(plan), plan.container
-    if old.project and named_alone == old.service and not plan.override:
-        lines += [
-            f"warning: this is not the folder of {old.service}'s Compose file, so applications will need a new address",
-            f"  to keep their address, instead run in {old.project.folder}: haop adopt {old.service}",
-            "",
-        ]
-    return Result(lines)
+        return Result(_resume_lines(plan, haop))
+    return Result([*_plan_lines(plan), _way_back(plan, haop), *_wrong_folder(plan, named_alone), ""])
 
 
-def repair_plan(repair: Repair) -> Result:
-    lines = _resume_lines(repair.record)
+def short_plan(plan: Adoption, named_alone: str | None, haop: str, folder: str) -> Result:
+    """The plan for one screen, with the notes that have a `brief` in the catalogue.
+
+    Such a note is never left out. It has its whole text if there is room for that, and else one row.
+    """
+    briefs = {note.code: note.brief for note in catalogue.remarks("notes") if note.brief}
+    notes = {each.code: f"- {each.code}: {briefs[each.code]}" for each in plan.remarks if each.code in briefs}
+    head = [*_short_steps(plan), *_changes(plan, folder)]
+    foot = [f"for the whole plan, with all {len(plan.remarks)} notes, add --dry-run or -v", _way_back(plan, haop)]
+    foot += _wrong_folder(plan, named_alone)
+    room = _PLAN_ROWS - _rows(*head, *notes.values(), *foot)
+    if plan.dump:
+        room -= _REHEARSAL_ROWS
+    if room >= 2:
+        head, foot = ["", *head], ["", *foot]
+        room -= 2
+    for code in sorted(notes, key=lambda each: each in _USUAL_NOTES):
+        whole = "\n".join(_run_in_note(each) for each in plan.remarks if each.code == code)
+        if (more := _rows(whole) - 1) <= room:
+            notes[code] = whole
+            room -= more
+    return Result([*head, *notes.values(), *foot])
+
+
+def repair_plan(repair: Repair, haop: str) -> Result:
+    lines = _resume_lines(repair.record, haop)
     if repair.problem:
         service = repair.start.lines.service
         lines = [f"{service} has a cluster, but {repair.problem}", "", *_numbered(_repair_steps(repair)), ""]
@@ -91,6 +122,8 @@ def undo_plan(project: Project, record: Record, lost: str | None) -> Result:
         lines += [f"{record.container} will not have {lost}", f"the cluster's data stay in the volume {volume}\n"]
         if record.override:
             lines.append(f"to keep them, give the service that volume and the image {node_image(project.spec)}\n")
+    else:
+        lines += [f"{record.container} gets all data, but has no standby and no automatic failover", ""]
     return Result(lines)
 
 
@@ -106,8 +139,49 @@ def undone(
     return Result(lines, document={"schema": "haop.adopt.undo/1", **facts, **left})
 
 
+def _short_steps(plan: Adoption) -> Iterator[str]:
+    old, spec = plan.container, plan.spec
+    yield f"plan for {old.name} (PostgreSQL {old.version}):"
+    if plan.dump:
+        yield f"  1. stop it: {_outage(plan)}"
+        yield f"  2. copy its data into the primary db1: PostgreSQL {spec.postgres}, on a new volume"
+    else:
+        yield f"  1. rehearse, then stop it: {_outage(plan)}"
+        yield f"  2. start the primary db1 on the same {_storage(plan)}"
+    standbys = "a standby" if len(spec.nodes) == 2 else f"{len(spec.nodes) - 1} standbys"
+    backups = "on" if plan.protection.backup else "none"
+    alerts = "on" if plan.protection.alerts else "none"
+    yield f"  3. add {standbys} and automatic failover; backups: {backups}; alerts: {alerts}"
+    if plan.override:
+        verb = "append to" if plan.override.copy else "write"
+        yield f"  4. keep your application's address: {verb} {Path(plan.override.file).name}"
+
+
+def _changes(plan: Adoption, folder: str) -> Iterator[str]:
+    if not plan.override:
+        port = plan.spec.nodes[0].port
+        yield f"applications need a new address: db:5432 in network {plan.spec.name}; db1 is on 127.0.0.1:{port} only"
+    yield f"settings and passwords go into the new folder {folder}"
+    if plan.override and not plan.override.copy:
+        yield "if you start your stack with -f, give haop adopt the same -f"
+
+
+def _run_in_note(remark: Remark) -> str:
+    return "; ".join(filter(None, (f"- {remark.code}: {remark.message}", remark.hint)))
+
+
+def _rows(*lines: str) -> int:
+    """The terminal itself breaks a path or a command that is wider than the screen."""
+    return sum(ceil(columns(row) / _COLUMNS) for row in wrap("\n".join(lines), _COLUMNS).splitlines())
+
+
+def _wrong_folder(plan: Adoption, named_alone: str | None) -> Iterator[str]:
+    old = plan.container
+    if old.project and named_alone == old.service and not plan.override:
+        yield f"warning: to keep their address, instead run in {old.project.folder}: haop adopt {old.service}"
+
+
 def _plan_lines(plan: Adoption) -> list[str]:
-    """The plan as paragraphs, each followed by an empty line."""
     standbys = ", ".join(node.name for node in plan.spec.nodes[1:])
     steps = [_prepare_step(plan), _stop_step(plan), _data_step(plan), _start_step(plan), f"clone {standbys}, verify"]
     lines = [*_summary(plan), "", *_numbered(steps), ""]
@@ -122,7 +196,7 @@ def _plan_lines(plan: Adoption) -> list[str]:
         lines.append(f"start the stack with: {plan.start}")
     if plan.override and not plan.override.copy:
         lines.append("if you start it with -f, give haop adopt the same -f")
-    return [*lines, _way_back(plan), ""]
+    return lines
 
 
 def _summary(plan: Adoption) -> Iterator[str]:
@@ -148,11 +222,15 @@ def _prepare_step(plan: Adoption) -> str:
     return step
 
 
-def _stop_step(plan: Adoption) -> str:
+def _outage(plan: Adoption) -> str:
     outage = "some seconds"
     if plan.dump:
         outage = f"about {elapsed_seconds(plan.dump.outage_seconds)}, as rehearsed"
-    step = f"stop {plan.container.name}: the database is unavailable for {outage}"
+    return f"the database is unavailable for {outage}"
+
+
+def _stop_step(plan: Adoption) -> str:
+    step = f"stop {plan.container.name}: {_outage(plan)}"
     if plan.override:
         return step
     if plan.container.restart != "no":
@@ -209,7 +287,7 @@ def _repair_steps(repair: Repair) -> Iterator[str]:
 
 
 def _undo_steps(project: Project, record: Record) -> Iterator[str]:
-    yield "make db1 the primary, stop the cluster"
+    yield "make db1 the primary, stop the cluster: the database is unavailable for some seconds"
     if not record.returns_old_data:
         yield f"move the data back within {record.returned.volume}"
     if record.destination:
@@ -238,10 +316,10 @@ def _numbered(steps: Iterable[str]) -> list[str]:
     return ["steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1))]
 
 
-def _way_back(plan: Adoption | Record) -> str:
-    return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: haop adopt --undo"
+def _way_back(plan: Adoption | Record, haop: str) -> str:
+    return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: {haop} adopt --undo"
 
 
-def _resume_lines(plan: Record) -> list[str]:
+def _resume_lines(plan: Record, haop: str) -> list[str]:
     state = "is already adopted" if plan.done else "is partly adopted: an earlier run was interrupted"
-    return [f"{plan.container} {state}", _way_back(plan), ""]
+    return [f"{plan.container} {state}", _way_back(plan, haop), ""]

@@ -36,13 +36,14 @@ NODE_COLOURS = (
     "bright_magenta",
     "white",
 )
+_OF_A_STOP = {"no-primary", "unreachable", "addon-down"}
 _CONTACT_SECONDS = 6  # the machines exchange reports every 2 s
 
 
 def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
     """The cluster line, the table of nodes, the sidecars, the findings with the worst first."""
     sidecars = _sidecars(spec, assessment)
-    findings = sorted(assessment.findings, key=lambda finding: list(Severity).index(finding.severity))
+    findings = sorted(_shown(spec, assessment), key=lambda finding: list(Severity).index(finding.severity))
     head = _cluster_line(spec, assessment), _nodes(spec, assessment)
     return Group(*head, *_other_machine(assessment.contact), *sidecars, *map(finding_text, findings))
 
@@ -82,6 +83,18 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
         **({"follow": _contact_document(assessment.contact)} if assessment.contact else {}),
         "findings": findings_document(assessment.findings),
     }
+
+
+def _shown(spec: ClusterSpec, assessment: Assessment) -> Iterable[Finding]:
+    """While the owner's stack is down, one line says why the services in the table are stopped."""
+    findings = assessment.findings
+    if not any(each.code == "stopped-with-stack" for each in findings):
+        return findings
+    running = {name for name, service in assessment.sidecars.items() if service.state is State.RUNNING}
+    if running & spec.application.sidecars or any(assessment.status.reachable):  # the start has failed, or goes on
+        return findings
+    needed = {LINK, *(name for name, sidecar in spec.sidecars.items() if sidecar.is_guard)}
+    return [each for each in findings if each.code not in _OF_A_STOP or each.node in needed]
 
 
 def _other_machine(contact: Contact | None) -> Iterator[Text]:

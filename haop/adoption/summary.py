@@ -1,0 +1,34 @@
+"""The last lines of an adoption: the failures that the cluster survives, the others, and the next step. Pure."""
+
+from collections.abc import Iterator
+
+from haop.model.config.spec import ClusterSpec
+from haop.model.finding import Severity
+from haop.operations.status import Assessment
+
+
+def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]:
+    """Nothing is called protected while the cluster has a problem. `haop` is the beginning of each command."""
+    if any(finding.severity is not Severity.INFO for finding in assessment.findings):
+        yield f"adopted, but {spec.name} is not fully protected until the warnings above are resolved"
+        yield f"next: {haop} status"
+        return
+    has_backups = "backup" in spec.sidecars
+    yield f"adopted: the cluster {spec.name} is healthy"
+    yield "protected against:"
+    yield "  - a crash or a hang of PostgreSQL: automatic failover to a standby"
+    if has_backups:
+        is_pending = any(finding.code == "backup-none" for finding in assessment.findings)
+        yield f"  - deleted data: continuous backups{', once the first one is complete' if is_pending else ''}"
+    if spec.notify:
+        yield "  - unnoticed failures: alerts go to your address"
+    yield "not protected against:"
+    yield "  - the loss of this machine or its disk: all nodes are on it"
+    if not has_backups:
+        yield "  - deleted data: no backups; see [backup] in haop.toml"
+    if not spec.notify:
+        yield "  - unnoticed failures: no alerts; see [notify] in haop.toml"
+    if spec.application.service:
+        yield f"next: test a failover, which ends all connections once: {haop} drill failover"
+    else:
+        yield f"next: give your applications the new address: {haop} dsn"

@@ -1,0 +1,146 @@
+"""The plan of an adoption fits a terminal of 80 by 24, and its notes and last lines are true."""
+
+from dataclasses import replace
+from math import ceil
+
+import pytest
+
+from haop import catalogue
+from haop.adoption import lost_folder, plan, summary
+from haop.adoption.record import ComposeProject, Dump, Mount, Override, Record, Remark
+from haop.adoption.rules import Choices, DumpChoices, decide
+from haop.cli.output import adopt as results
+from haop.model.finding import Finding, Severity
+from haop.model.health import Health
+from haop.model.wrapping import wrap
+from haop.operations.init import Protection, write_project
+from haop.operations.status import Assessment
+from haop.project import load
+from tests.unit.test_adoption import OLD, SERVER
+
+STACK = "customer-portal-production-europe"
+NAME = f"{STACK[:28]}-ha"
+FOLDER = f"/home/deploy/applications/{STACK}"
+ANONYMOUS = "0f" * 32
+LONG = replace(
+    OLD,
+    name=f"{STACK}-postgresql-1",
+    stack=STACK,
+    mounts=(Mount(f"{FOLDER}/postgres", SERVER.data),),
+    neighbours=(f"{STACK}-web-1", f"{STACK}-worker-1", f"{STACK}-backup-1"),
+    backup_containers=(f"{STACK}-backup-1",),
+    volume_readers=(f"{STACK}-restic-1",),
+    is_public=True,
+    memory=2**30,
+)
+TUNED = replace(SERVER, settings={"synchronous_commit": "off", "work_mem": "8MB"}, rules=("host all all all md5",))
+BRIEFS = {note.code: note.brief for note in catalogue.remarks("notes") if note.brief}
+
+
+def adoption(old=OLD, server=SERVER, *, in_place=True, dump=False):
+    choices = Choices(name=NAME, ports=(15433, 15434), in_place=in_place)
+    if dump:
+        old = replace(old, environment={**old.environment, "PG_MAJOR": "13"})
+        choices = replace(choices, dump=DumpChoices(postgres=18, image=None, volume=f"{NAME}_adopted", rejected=()))
+    made = decide(old, server, choices, SERVER.databases[1], {"shop": "secret"})
+    if dump:
+        made = replace(made, dump=Dump(version="13", restart="always", outage_seconds=754))
+    if in_place:
+        project = ComposeProject(name=STACK, folder=FOLDER, files=())
+        lines = Override(project=project, service="db", file="docker-compose.production.yml", copy="copy", text="a: b")
+        script = Remark(code="other-start", message=f"scripts/deploy.sh uses -f {STACK}.yml: db would not lead there")
+        made = replace(made, override=lines, remarks=(script, *made.remarks))
+    return made
+
+
+def rows(text):
+    return sum(max(1, ceil(len(row) / 80)) for row in wrap(text, 80).splitlines())
+
+
+@pytest.fixture
+def planning(monkeypatch, folder):
+    """Lets the command find this plan, without Docker."""
+
+    def use(made):
+        monkeypatch.setattr(lost_folder, "find", lambda *_: None)
+        monkeypatch.setattr(plan, "plan", lambda *_: (folder / NAME, made))
+
+    return use
+
+
+@pytest.mark.parametrize("dump", [False, True], ids=["same version", "dump"])
+@pytest.mark.parametrize("in_place", [False, True], ids=["container", "service"])
+@pytest.mark.parametrize(
+    ("old", "server"),
+    [(OLD, SERVER), (LONG, TUNED), (replace(LONG, mounts=(Mount(ANONYMOUS, SERVER.data, anonymous=True),)), TUNED)],
+    ids=["usual", "folder", "anonymous"],
+)
+def test_plan_fits_one_screen_with_every_note_on_a_risk(old, server, in_place, dump):
+    protection = Protection(f"/mnt/backups/{STACK}", is_same_disk=True, alerts="slack://secret")
+    made = plan.with_protection(adoption(old, server, in_place=in_place, dump=dump), protection)
+    text = "\n".join(results.short_plan(made, None, "haop" if in_place else f"haop -C {NAME}", NAME).text)
+    command, questions, long_answer, steps = 1, 3 + in_place, 1, 2 * dump
+    assert command + questions + long_answer + steps + rows(text) <= 24, wrap(text, 80)
+    codes = {each.code for each in made.remarks}
+    assert {code for code in codes if f"- {code}: " in text} == codes & BRIEFS.keys()
+    for words in ("unavailable for", "same-disk", "adopt --undo", "--dry-run"):
+        assert words in text
+
+
+def test_each_brief_note_has_one_row():
+    assert [code for code, brief in BRIEFS.items() if len(f"- {code}: {brief}") > 80] == []
+
+
+def test_a_note_is_whole_if_there_is_room():
+    assert "scripts/deploy.sh" in "\n".join(results.short_plan(adoption(), None, "haop", NAME).text)
+
+
+@pytest.mark.parametrize("command", ["adopt db --dry-run", "adopt db -v", "-v adopt db", "adopt db --dry-run --json"])
+def test_options_show_all_notes(haop, planning, command):
+    planning(made := adoption(LONG, TUNED))
+    assert "superuser-owner" not in haop("adopt", "db").out
+    shown = haop(*command.split()).out
+    assert [each.code for each in made.remarks if each.message not in shown] == []
+
+
+@pytest.mark.parametrize(("in_place", "command"), [(True, "haop"), (False, f"haop -C {NAME}")])
+def test_plan_without_a_terminal_fits_and_has_the_undo_for_the_present_folder(haop, planning, in_place, command):
+    planning(adoption(LONG, TUNED, in_place=in_place))
+    done = haop("adopt", "db")
+    assert (done.code, rows(done.out + done.err) < 24, f": {command} adopt --undo" in done.out) == (2, True, True), done
+
+
+@pytest.mark.parametrize(
+    ("mounts", "codes"),
+    [
+        ([("data", SERVER.data), (ANONYMOUS, "/var/lib/postgresql")], {"old-stack"}),
+        ([("/srv/data", SERVER.data), (ANONYMOUS, "/var/lib/postgresql")], set()),
+        ([(ANONYMOUS, SERVER.data), ("data", "/var/lib/postgresql")], {"old-stack", "anonymous-volume"}),
+    ],
+)
+def test_notes_on_deletion_concern_the_volume_with_the_data(mounts, codes):
+    old = replace(OLD, mounts=tuple(Mount(source, at, anonymous=source == ANONYMOUS) for source, at in mounts))
+    assert {each.code for each in adoption(old, in_place=False).remarks} & {"old-stack", "anonymous-volume"} == codes
+
+
+@pytest.mark.parametrize("option", ["--nodes 3", "--backup b", "--name other", "--database other", "--first-port 2000"])
+def test_an_option_that_differs_from_the_adopted_cluster_is_refused(haop, folder, planning, option):
+    made = adoption(in_place=False)
+    write_project(folder / NAME, plan.files(made), made.protection)
+    planning(replace(Record.of(made), done=True))
+    assert haop("adopt", "db", "--nodes", "2", "--name", NAME, "--database", "shop", "--first-port", "15433").code == 0
+    done = haop("adopt", "db", *option.split())
+    assert (done.code, f"{option.split()[0]} has no effect" in done.err) == (2, True), done
+
+
+@pytest.mark.parametrize("is_on", [False, True])
+def test_last_lines_name_the_protection_and_one_next_step(folder, is_on):
+    protection = Protection(str(folder / "backups"), alerts="json://127.0.0.1") if is_on else Protection()
+    write_project(folder / NAME, plan.files(replace(adoption(), protection=protection)), protection)
+    spec, healthy = load(folder / NAME).spec, Assessment(None, (), Health.HEALTHY, {})
+    covered, open_risks = "\n".join(summary.lines(spec, healthy, "haop")).split("not protected against")
+    for word in ("backups", "alerts"):
+        assert (word in covered, word in open_risks) == (is_on, not is_on)
+    assert open_risks.endswith(": haop drill failover")
+    degraded = replace(healthy, findings=(Finding(code="unreachable", severity=Severity.WARNING, message="db2"),))
+    assert [*summary.lines(spec, degraded, "haop")][1:] == ["next: haop status"]
