@@ -40,6 +40,7 @@ _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
 
 class BackupFeature(Feature):
     late_sidecars = frozenset({Archive.name, Offsite.name})  # a missing disk must not keep the cluster from starting
+    runs_scripts = True
 
     def before_up(self, cluster: Cluster) -> None:
         from haop.backup import folder  # noqa: PLC0415 - see above

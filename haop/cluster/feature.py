@@ -24,6 +24,7 @@ class Feature:
     # On replaced data `haop up` starts the cluster without these sidecars, and without this feature's `after_up`.
     late_sidecars: ClassVar[frozenset[str]] = frozenset()
     on_follower: ClassVar[bool] = False  # whether `haop up` and `haop status` call its hooks on a follower, too
+    runs_scripts: ClassVar[bool] = False  # whether `findings` waits for a service's script, and so gets its own thread
 
     @property
     def name(self) -> str:

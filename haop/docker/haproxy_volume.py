@@ -1,6 +1,6 @@
 """Copies HAProxy into the volume of an application's endpoint. With its libraries and loader it runs in any image."""
 
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from haop.docker import compose, helpers, temporary, volumes
 from haop.docker.containers import Containers
@@ -28,6 +28,15 @@ def is_filled(containers: Containers, volume: str) -> bool:
     if not volumes.exists(containers.client, volume):
         return False
     return helpers.read_volume(containers, volume, _VERSION) == _own_image().encode()
+
+
+def is_mounted_filled(containers: Containers, volume: str, service: str) -> bool:
+    """Like `is_filled`, but through that service instead of a temporary container; False if it does not run."""
+    found = containers.inspect(service)
+    if not (found and found["State"]["Running"]):
+        return False
+    paths = [PurePosixPath(each["Destination"], _VERSION) for each in found["Mounts"] if each.get("Name") == volume]
+    return any(containers.files.read(service, path) == _own_image().encode() for path in paths)
 
 
 def fill(containers: Containers, volume: str, endpoint_image: str) -> None:

@@ -33,6 +33,8 @@ _STOPPED_BY_HAND = "exit code 0"
 
 
 class EndpointFeature(Feature):
+    runs_scripts = True
+
     def before_up(self, cluster: Cluster) -> None:
         """Check that a local endpoint process can start. For containers, the runtime checks that.
 

@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
+from typing import NamedTuple
 
 from haop.cluster import Cluster
 from haop.endpoint import network, running
@@ -26,15 +28,20 @@ _READ_ONLY = "25006"
 _WATCHED, _PERSISTENT, _ATTEMPTS = timedelta(seconds=30), timedelta(seconds=2), 3
 
 
+class _Answer(NamedTuple):
+    problem: str | None = None
+    settings: Sequence[str] | None = None  # those in effect, if it was asked for them
+
+
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Report an endpoint that is broken, outdated or restarted, and applications that write to a standby."""
     if not status.primary:
         return
     endpoints = running.find(cluster)
     is_served = bool(endpoints) and _serves_application(cluster)
-    problems = [None] * len(endpoints) if is_served else running.on_each(endpoints, problem)
-    for endpoint, why in zip(endpoints, problems, strict=True):
-        yield from _of_endpoint(cluster, endpoint, why)
+    answers = running.on_each(endpoints, partial(_ask, cluster, is_served=is_served))
+    for endpoint, answer in zip(endpoints, answers, strict=True):
+        yield from _of_endpoint(cluster, endpoint, answer)
     if not any(endpoint.place for endpoint in endpoints) and (places := running.stopped_guests(cluster)):
         yield _stopped(cluster, places)
     for standby in status.standbys:
@@ -55,10 +62,10 @@ def _stopped(cluster: Cluster, places: Sequence[str]) -> Finding:
     )
 
 
-def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterator[Finding]:
+def _of_endpoint(cluster: Cluster, endpoint: Running, answer: _Answer) -> Iterator[Finding]:
     name, service = endpoint.name, cluster.project.spec.application.service
     where = f" on {endpoint.place}" if endpoint.place else ""
-    if why:
+    if why := answer.problem:
         log = f"docker compose logs {service}" if service else f"docker logs {network.container(cluster.project.spec)}"
         log = f"{log}{where}" if endpoint.place else f"haop logs --node {name}"
         yield Finding(
@@ -68,7 +75,7 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterat
             message=f"the endpoint{where} does not lead to the primary: {why}",
             hint=Hint(f"repair it: haop up; see why: {log}", "up"),
         )
-    elif (service or endpoint.place) and _is_outdated(cluster, endpoint):
+    elif answer.settings is not None and answer.settings != _wanted_settings(cluster):
         force = " --force-recreate" if endpoint.place else ""  # `haop up` cannot change another machine's lines
         own = f"in your folder{where}, with any -f that you use: docker compose up --detach{force} {service}"
         yield Finding(
@@ -90,11 +97,28 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, why: str | None) -> Iterat
 
 def problem(endpoint: Running) -> str | None:
     """Why the endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
+    return _check(endpoint).problem
+
+
+def _ask(cluster: Cluster, endpoint: Running, *, is_served: bool) -> _Answer:
+    """Run its script at most once. The settings matter only for a container that haop does not create."""
+    if not (cluster.project.spec.application.service or endpoint.place):
+        return _Answer() if is_served else _Answer(problem(endpoint))
+    if not is_served:
+        return _check(endpoint, "settings")  # the script of an earlier release prints none, and is outdated
+    with suppress(HaopError):  # only for a note
+        return _Answer(settings=endpoint.run("settings").split())
+    return _Answer()
+
+
+def _check(endpoint: Running, *arguments: str) -> _Answer:
     try:
-        in_recovery = endpoint.run("check")
+        words = endpoint.run("check", *arguments).split()
     except HaopError as error:
-        return one_line(error.reason.rpartition("failed: ")[2])  # without the preamble of psql
-    return "it leads to a standby" if in_recovery.strip() != "f" else None
+        return _Answer(one_line(error.reason.rpartition("failed: ")[2]))  # without the preamble of psql
+    if words[:1] != ["f"]:
+        return _Answer("it leads to a standby")
+    return _Answer(settings=words[1:])
 
 
 def _serves_application(cluster: Cluster) -> bool:
@@ -108,13 +132,10 @@ def _serves_application(cluster: Cluster) -> bool:
     return False
 
 
-def _is_outdated(cluster: Cluster, endpoint: Running) -> bool:
-    """Whether the endpoint's container, which haop does not create, has old settings or an old script."""
+def _wanted_settings(cluster: Cluster) -> list[str]:
     service = cluster.sidecar(PrimaryEndpoint.name)
     wanted = " ".join(service.environment.get(name, "") for name in ("HAOP_SCRIPT", "HAOP_ALLOW", "HAOP_CA_UNTIL"))
-    with suppress(HaopError):  # only for a note; `problem` reports an endpoint that does not answer
-        return endpoint.run("settings").split() != wanted.split()
-    return False
+    return wanted.split()
 
 
 def _last_restart(cluster: Cluster, endpoint: Running) -> datetime | None:

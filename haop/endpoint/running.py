@@ -55,8 +55,9 @@ def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
     for name in application.sidecars:
         from haop.docker import haproxy_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        image = str(cluster.sidecar(name).image)
-        haproxy_volume.fill(cluster.runtime.containers(name), application.endpoint_volume, image)
+        containers, volume = cluster.runtime.containers(name), application.endpoint_volume
+        if not haproxy_volume.is_mounted_filled(containers, volume, name):
+            haproxy_volume.fill(containers, volume, str(cluster.sidecar(name).image))
 
 
 def has_service_files(cluster: Cluster) -> bool:

@@ -25,6 +25,7 @@ from haop.operations import lost_home, wishes
 from haop.project import losses, relation, unfinished
 from haop.project.record_file import Damaged
 from haop.project.relation import Contact
+from haop.system.waiting import in_background
 
 _LOG = logging.getLogger(__name__)
 
@@ -126,7 +127,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         answers = pool.submit(_findings, of_servers if whole else of_disks)
         findings = (*assess(spec, status), *external_files.assess(spec, status), *_findings(of_records))
         hooks = features(of_follower=spec.follows) if whole else []
-        more = _findings({f"the {each.name} feature": partial(each.findings, cluster, status) for each in hooks})
+        more = _of_features(cluster, status, hooks)
         findings += (*answers.result(), *more)
     findings = _after_new_passwords(cluster, status, findings, hooks)
     if whole:
@@ -138,6 +139,18 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     contact = relation.contact(cluster.project.records) if spec.has_link else None
     return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
+
+
+def _of_features(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> list[Finding]:
+    """In the order of the features, whichever answers first."""
+
+    def examine(feature: Feature) -> list[Finding]:
+        return list(_examined(f"the {feature.name} feature", partial(feature.findings, cluster, status)))
+
+    started = {each: in_background(partial(examine, each), name=each.name) for each in hooks if each.runs_scripts}
+    found = {each: examine(each) for each in hooks if each not in started}
+    found |= {each: answer.result() for each, answer in started.items()}
+    return [finding for each in hooks for finding in found[each]]
 
 
 def _after_new_passwords(

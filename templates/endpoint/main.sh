@@ -67,7 +67,10 @@ await_haproxy() {  # a signal with a trap ends `wait`, too
 hold() { echo "$(($(date +%s) + $1))" >"$HAOP_STATE/hold"; }
 resume() { rm -f "$HAOP_STATE/hold"; }
 forget() { date +%s >"$HAOP_STATE/forget"; }
-check() { query 127.0.0.1 "$HAOP_PORT" -c 'SELECT pg_is_in_recovery()'; }
+check() {
+    query 127.0.0.1 "$HAOP_PORT" -c 'SELECT pg_is_in_recovery()' || return
+    if [ "${1:-}" = settings ]; then settings; fi
+}
 # Docker does not restart a container that `docker kill` has ended.
 crash() { if [ "$in_container" ]; then kill -s KILL -- -1; fi; }
 died() { if [ -s "$HAOP_STATE/died" ]; then echo "$(($(date +%s) - $(cat "$HAOP_STATE/died")))"; fi; }

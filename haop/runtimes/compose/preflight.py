@@ -3,6 +3,7 @@
 import re
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
@@ -33,6 +34,12 @@ _BASE = """{
 if [ -r /etc/os-release ]; then . /etc/os-release; fi
 printf '%s\\n' "system=$ID" "release=$VERSION_ID" "python=$(python3 --version 2>/dev/null)" "user=$(id -u)"
 }"""
+_TRY_SETTINGS = """
+file=$(mktemp -p /dev/shm)
+trap 'rm -f "$file"' EXIT
+printf %s "$HAOP_SETTINGS" >"$file"
+postgres -C wal_level -c config_file="$file" -D /
+"""
 _PYTHON = (3, 11)  # compose/patroni/requirements.txt is locked for it
 _WITH_PYTHON = {"debian": 12, "ubuntu": 23}  # the first releases that ship that Python
 
@@ -77,7 +84,7 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
     check_running(spec, containers)
     for name, port in published(spec).items():
         _check_port(containers, name, port)
-    if spec.parameters:
+    if spec.parameters and not _accepts_settings(spec, containers, settings):
         check_settings(containers, node_image(spec), settings)
 
 
@@ -177,6 +184,18 @@ def _check_port(containers: "Containers", name: str, port: int) -> None:
         raise Refused(
             f"port {port} of {name} is in use by {holder}", hint=f"stop it, or give {name} another port in haop.toml"
         )
+
+
+def _accepts_settings(spec: ClusterSpec, containers: "Containers", settings: str) -> bool:
+    """Whether a running node with the wanted image accepts them. It spares `check_settings` and its container."""
+    image = containers.image_id(node_image(spec))
+    for node in spec.nodes:
+        found = containers.inspect(node.name)
+        if found and found["State"]["Status"] == "running" and found["Image"] == image:
+            with suppress(HaopError):  # `check_settings` finds the reason
+                containers.execute(node.name, "sh", "-ec", _TRY_SETTINGS, variables={"HAOP_SETTINGS": settings})
+                return True
+    return False
 
 
 def check_settings(containers: "Containers", image: str, settings: str) -> None:
