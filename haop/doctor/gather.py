@@ -24,6 +24,7 @@ from haop.postgres import binaries, examine
 from haop.postgres.connection import REJECTED
 from haop.project import Project, applied
 from haop.runtimes.local import preflight
+from haop.system.waiting import in_background
 from haop.unreplicated.findings import for_doctor
 from haop.unreplicated.survey import survey
 from haop.upgrade import stored_results
@@ -50,16 +51,26 @@ def gather(project: Project) -> Facts:
     cluster = _attempt(lambda: Cluster.of(project, exposed=True))
     if isinstance(cluster, Gap):
         return _without_cluster(project, cluster)
+    with cluster.accounts.sessions.reusing():
+        return _with_cluster(project, cluster)
+
+
+def _with_cluster(project: Project, cluster: Cluster) -> Facts:
     assessment = _attempt(lambda: status.observe(cluster))
     if isinstance(assessment, Gap):
-        nodes = _unobserved_nodes(cluster, assessment)
+        examining = in_background(partial(_unobserved_nodes, cluster, assessment), name="nodes")
     else:
-        nodes = _observed_nodes(cluster, assessment.status)
+        examining = in_background(partial(_observed_nodes, cluster, assessment.status), name="nodes")
+    protection = in_background(partial(gather_protection.examine, project, cluster), name="protection")
+    refusal = _refusal(cluster)
+    folder = gather_project.examine(project, cluster, cluster.secrets, refusal=refusal)
+    machine = _examine_machine(project, cluster, is_usable=refusal is None)
+    nodes = examining.result()
     return Facts(
         spec=project.spec,
-        project=gather_project.examine(project, cluster, cluster.secrets, refusal=_refusal(cluster)),
+        project=folder,
         secrets=cluster.secrets,
-        machine=_examine_machine(project, cluster),
+        machine=machine,
         assessment=assessment,
         servers=nodes.servers,
         disks=_with_one_reason(nodes.disks, nodes.servers),
@@ -75,7 +86,7 @@ def gather(project: Project) -> Facts:
         unreplicated=nodes.unreplicated,
         stale=nodes.stale,
         history=trends.read(project),
-        protection=gather_protection.examine(project, cluster),
+        protection=protection.result(),
     )
 
 
@@ -86,7 +97,7 @@ def _without_cluster(project: Project, gap: Gap) -> Facts:
         spec=project.spec,
         project=gather_project.examine(project, gap, gap, refusal=gap),
         secrets=gap,
-        machine=_examine_machine(project, None),
+        machine=_examine_machine(project, None, is_usable=False),
         assessment=gap,
         servers=each_node,
         disks=each_node,
@@ -194,13 +205,16 @@ def _refusal(cluster: Cluster) -> tuple[str, str] | Gap | None:
     return None
 
 
-def _examine_machine(project: Project, cluster: Cluster | None) -> MachineFacts:
-    """Examine the machine that the servers run on; with containers, the Docker host."""
+def _examine_machine(project: Project, cluster: Cluster | None, *, is_usable: bool) -> MachineFacts:
+    """Examine the machine that the servers run on; with containers, the Docker host.
+
+    `is_usable`: the checks of `haop up` have passed, which include those of Docker and Compose.
+    """
     memory, engine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"), None
     if project.spec.hosts:
         problems = tuple(_problems(_check_compose))  # the Docker daemons are on the hosts
     elif project.spec.deployment.in_containers:
-        problems = tuple(_problems(_check_docker, _check_compose))
+        problems = () if is_usable else tuple(_problems(_check_docker, _check_compose))
         if cluster and not problems:
             memory, engine = _docker_machine(project, cluster) or (memory, None)
     else:

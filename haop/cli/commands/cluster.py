@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from haop.cli import defer_collection
 from haop.cli.commands import restore_options
 from haop.cli.commands.restore_options import BeforeOption, LineOption, LsnOption, NameOption, TimeOption
 from haop.cli.dialogue import Terminal, warn_of_variables
@@ -69,6 +70,7 @@ def up(
       haop up --from-backup   after the loss of all nodes
       haop up --from-backup --to-time "2026-01-31 12:00"
     """
+    defer_collection()
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import restore, status

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from haop.cli import defer_collection
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, load_project, open_cluster
 from haop.cli.options import JsonOption, YesOption
@@ -124,6 +125,7 @@ def doctor(
       haop doctor --fix --yes
       haop doctor --json | jq '.checks[] | select(.outcome == "found")'
     """
+    defer_collection()
     from haop.cli.output.doctor import fix_line, result
     from haop.cluster import command_lock
     from haop.doctor.examination import apply_fixes, examine
