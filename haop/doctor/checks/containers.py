@@ -62,11 +62,14 @@ def restart_policy(facts: Facts) -> Results:
 
 @_check("health-check", runtime="compose")
 def health_check(facts: Facts) -> Results:
-    """A health check that is not haop's."""
+    """A health check that is not haop's. The nodes of an adopted service need none."""
+    accepted = {_HEALTH}
+    if facts.spec.application.shares_machine:
+        accepted |= {(), ("NONE",)}
     for name, container in _nodes(facts):
         if isinstance(container, Gap):
             yield container
-        elif container.health != _HEALTH:
+        elif container.health not in accepted:
             command = " ".join(container.health) or "none"
             yield warning(f"the health check of {name} is not haop's ({command})", node=name, hint=_RECREATE)
 

@@ -321,11 +321,20 @@ def service(
         init_scripts=posixpath.join("..", scripts) if (scripts := spec.compose.init_scripts) else None,
         capabilities=_CAPABILITIES,
         reaps=True,
-        # Each check costs a new process and a login. A large database takes long to clone.
-        health=HealthCheck(script="health.sh", interval="10s", retries=2, start_period="1h"),
+        health=_health_check(spec),
         stop_signal="SIGINT",  # fast shutdown: terminates the sessions and writes a checkpoint
         stop_grace="2m",  # a large checkpoint takes long; a server that is killed needs crash recovery
     )
+
+
+def _health_check(spec: ClusterSpec) -> HealthCheck | None:
+    """None for an adopted service: its application waits for the service's own check, which reaches the primary.
+
+    A check costs more CPU than an idle server. It cannot be rare, because Docker before 25 delays the first one, too.
+    """
+    if spec.application.shares_machine:
+        return None
+    return HealthCheck(script="health.sh", interval="10s", retries=2, start_period="1h")  # a clone may take long
 
 
 def _secrets(
