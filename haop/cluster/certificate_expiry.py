@@ -3,7 +3,7 @@
 import socket
 import ssl
 import struct
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime
@@ -15,6 +15,8 @@ from haop.model.finding import Gap
 from haop.model.service import Endpoint
 
 _TIMEOUT_SECONDS = 3.0
+_VERSION_TAG = 0xA0
+_LONG_LENGTH = 0x80  # the other bits count the bytes of the length
 _SSL_REQUEST = struct.pack("!ii", 8, 80877103)  # PostgreSQL's manual, "SSL Session Encryption"
 
 
@@ -36,17 +38,47 @@ def examine(cluster: Cluster, *, without: Collection[str] = ()) -> Mapping[str, 
         silent = {spec.host_of(name) for name in without}
         for host in (host for host in hosts.voters if host not in silent):
             servers[f"etcd on {host}"] = Endpoint(hosts.host(host).address, hosts.etcd_port), False
-    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     def expiry(name: str) -> datetime | Gap:
         server, is_postgres = servers[name]
         try:
-            return certificates.expiry(_peer_certificate(server, cluster.project.tls, is_postgres=is_postgres))
+            return not_after(_peer_certificate(server, cluster.project.tls, is_postgres=is_postgres))
         except (OSError, HaopError) as error:
             return Gap(f"{name}: {error}", failed=True)
 
     with ThreadPoolExecutor(len(servers) or 1, thread_name_prefix="certificates") as pool:
         return dict(zip(servers, pool.map(expiry, servers), strict=True))
+
+
+def not_after(certificate: bytes) -> datetime:
+    """The expiry time of a DER certificate (RFC 5280, 4.1). The library for it would cost the guard 9 MiB.
+
+    Raises:
+        HaopError: the content is not a certificate.
+    """
+    try:
+        (whole,) = _elements(certificate)
+        signed, _algorithm, _signature = _elements(whole)
+        _serial, _algorithm, _issuer, validity, *_ = _elements(signed)
+        _start, end = _elements(validity)
+        if len(end) == len("YYMMDDHHMMSSZ"):
+            end = (b"19" if end >= b"50" else b"20") + end
+        return datetime.fromisoformat(f"{end[:8].decode()}T{end[8:].decode()}")
+    except ValueError as error:
+        raise HaopError(f"an unusable certificate: {error}") from error
+
+
+def _elements(sequence: bytes) -> Iterator[bytes]:
+    """The contents of a DER sequence's elements, without the optional version of a certificate."""
+    while sequence:
+        tag, length = sequence[:2]
+        start = 2
+        if length & _LONG_LENGTH:
+            start += length - _LONG_LENGTH
+            length = int.from_bytes(sequence[2:start])
+        if tag != _VERSION_TAG:
+            yield sequence[start : start + length]
+        sequence = sequence[start + length :]
 
 
 def _peer_certificate(server: Endpoint, tls: Path, *, is_postgres: bool) -> bytes:

@@ -21,6 +21,7 @@ _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _EVENTS = ["start", "die", "oom", "destroy"]
 _RECONNECT_SECONDS = 0.5
 _CHECK_SECONDS = 0.5  # how often the stop event is checked
+_LINGER_SECONDS = 10.0  # the same in threads that are not waited for
 
 
 def exits(containers: Containers, project: str, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
@@ -130,7 +131,7 @@ class _Observer:
         poll.register(descriptor, select.POLLIN)
         exited = False
         while not exited and not self._until.is_set():
-            exited = bool(poll.poll(_CHECK_SECONDS * 1000))
+            exited = bool(poll.poll(_LINGER_SECONDS * 1000))
         os.close(descriptor)
         with self._lock:
             if not exited or self._watched.get(name) is not start:

@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Self
 from haop.model.config.sections import GuardSpec
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import Table
-from haop.model.service import HealthCheck, Service
+from haop.model.service import Service
 from haop.project.placement import HOMES
 from haop.system.clock import TIME_SCALE
 from haop.system.files import built, shipped
@@ -72,7 +72,6 @@ class GuardService(Sidecar):
             supervises=True,
             is_internal=True,
             capabilities=_CAPABILITIES,
-            health=HealthCheck(script="guard.sh", arguments=("health",), interval="10s", retries=2, start_period="2m"),
             stop_grace=f"{STOP_SECONDS}s",
         )
 

@@ -16,6 +16,9 @@ def keep_until(project: Project, until: threading.Event, *, is_service: bool) ->
         if copy := mirror.of(project.records):
             copy.catch_up()
             copy.prune()
+        if is_service:
+            until.wait(_CHECKS_FOR_A_COPY * _CHECK_SECONDS)
+            continue
         for _ in range(_CHECKS_FOR_A_COPY):
-            if not until.wait(_CHECK_SECONDS) and not is_service and project.is_home_lost:
+            if not until.wait(_CHECK_SECONDS) and project.is_home_lost:
                 home.refill(project)

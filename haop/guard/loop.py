@@ -52,9 +52,10 @@ from haop.unreplicated import statistics
 _LOG = logging.getLogger(__name__)
 # The loop's interval when idle. A missed probe, an exit or a changed answer wakes it at once.
 TICK_SECONDS = 0.5
+_CALM_SECONDS = 1.5 * TICK_SECONDS  # a calm cluster gets a decision at every second tick
 _INSPECT_SECONDS, _HEALTHY_INSPECT_SECONDS = 1.0, 30.0
 _FENCED_SECONDS = 0.4  # less than a tick: fenced nodes are inspected in every iteration
-_STATUS_SECONDS = 5.0
+_STATUS_SECONDS = _BEAT_SECONDS = 5.0
 _STATISTICS_SECONDS, _ANALYSE_SECONDS = 30.0, 3600.0
 _CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
 _UNDECIDED_SECONDS = 0.05
@@ -84,7 +85,7 @@ class Guard:
         self._rejoining: dict[str, float] = {}  # repaired nodes that do not stream yet, with the start time
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
         self._position: WalPosition | None = None  # of the primary, as far as this guard and earlier ones know
-        self._status_at = self._checked_at = 0.0
+        self._status_at = self._checked_at = self._decided_at = self._beat_due = 0.0
         self._claimed: frozenset[str] = frozenset()
         self._project_seen_at = time.monotonic()
         self._drill: str | None = None  # the drill in progress, if any
@@ -156,6 +157,8 @@ class Guard:
             with suppress(HaopError, OSError):  # other threads report Docker and the disk
                 self._cluster.runtime.remember(name)
         trends.sample(self._cluster)
+        if self._is_service:
+            own_container.return_free_memory()
         until.wait(scaled(trends.INTERVAL_SECONDS))
 
     def _supervise_features(self, until: threading.Event) -> None:
@@ -197,7 +200,9 @@ class Guard:
             return True
         self._checked_at = now
         if self._is_service:
-            own_container.beat(process.STALLED_SECONDS)
+            if now >= self._beat_due:
+                own_container.beat(process.STALLED_SECONDS)
+                self._beat_due = now + _BEAT_SECONDS
             if why := self._why_restart():
                 _LOG.info("%s: the guard restarts", why)
                 return False
@@ -229,6 +234,9 @@ class Guard:
         due = time.monotonic() + TICK_SECONDS
         self._apply_observations(_UNDECIDED_SECONDS if self._is_undecided else TICK_SECONDS)
         self._apply(Tick(now := time.monotonic(), now - due))
+        if due <= now < self._decided_at + _CALM_SECONDS and self._is_calm(now):
+            return
+        self._decided_at = now
         # In this order: the stack is paused before its stop counts as decided.
         self._is_undecided = bool(self._stops and not self._view.busy and self._stops.is_undecided(self._view))
         is_stopped = bool(self._stops and self._stops.is_stopped())
@@ -237,6 +245,10 @@ class Guard:
         if not (is_stopped or self._is_undecided) and (not self._view.busy or guard_hold.paused(self._cluster.project)):
             self._step()
         self._write_status()
+
+    def _is_calm(self, now: float) -> bool:
+        """Whether no decision can be urgent. With synchronous standbys one always can: commits may be waiting."""
+        return not (self._is_undecided or self._cluster.project.spec.synchronous) and self._view.is_calm(now)
 
     def _apply_observations(self, seconds: float) -> None:
         for observation in self._probes.drain(seconds):
@@ -382,6 +394,7 @@ class Guard:
                     return
                 if self._is_service:
                     own_container.beat(_ACTION_SECONDS)
+                    self._beat_due = 0.0
                 action()
         except Exception as error:  # noqa: BLE001 - see above
             self._actions.report_problem(what, error, node)

@@ -203,6 +203,14 @@ class View:
         nodes = {name: Node(name=name) for name in names}
         return cls(nodes=nodes, began=now, watched_since=now, has_second_route=has_second_route)
 
+    def is_calm(self, now: float) -> bool:
+        """Whether the guard watches one primary, all other nodes stream, and no node shows a sign of failure."""
+        nodes = self.nodes.values()
+        if self.busy or any(each.misses or each.refusals or each.exit or each.fenced for each in nodes):
+            return False
+        sources = [each for each in nodes if each.role is not Role.STANDBY or now - each.streamed > _FRESH_SECONDS]
+        return [each.role for each in sources] == [Role.PRIMARY]
+
     def with_pause(self, busy: str | None, now: float) -> "View":
         """The same view with `busy` set. When a pause ends, the evidence gathered during it is discarded."""
         if busy == self.busy:
@@ -211,6 +219,8 @@ class View:
 
     def with_claims(self, claimed: frozenset[str], now: float) -> "View":
         """The same view, in which commands are changing these nodes. When a claim ends, the node is inspected again."""
+        if claimed == {name for name, node in self.nodes.items() if node.is_claimed}:
+            return self
         nodes = dict(self.nodes)
         for name, node in self.nodes.items():
             if name in claimed:

@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TypeAlias
@@ -126,7 +127,9 @@ def digest(files: Files) -> str:
 
 def version(project: Project) -> str | None:
     """Changes whenever another configuration is applied; None if there is none."""
-    return project.applied.resolve().name if os.path.lexists(project.applied) else None
+    with suppress(OSError):
+        return project.applied.readlink().name
+    return CURRENT if os.path.lexists(project.applied) else None
 
 
 def publish_configuration(project: Project) -> None:

@@ -87,18 +87,6 @@ def self_signed(folder: Path, name: str) -> str:
     return path.read_text(encoding="utf-8")
 
 
-def expiry(content: bytes) -> datetime:
-    """The expiry time of a DER certificate.
-
-    Raises:
-        HaopError: the content is not a certificate.
-    """
-    try:
-        return x509.load_der_x509_certificate(content).not_valid_after_utc
-    except (ValueError, x509.InvalidVersion) as error:
-        raise HaopError(f"an unusable certificate: {error}") from error
-
-
 def last_year(authority_pem: str) -> str:
     """The year in which the authority's certificate expires.
 

@@ -6,13 +6,14 @@
 
 import fcntl
 import os
+import re
 import shutil
 import stat
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from errno import ENOSPC
-from fnmatch import fnmatch
+from fnmatch import translate
 from pathlib import Path
 
 from haop.errors import HaopError
@@ -50,7 +51,7 @@ class Mirror:
         self.folder = folder
         self._find = find
         self._marker = marker
-        self._ignored = (marker, ".*", *ignored)
+        self._ignored = re.compile("|".join(map(translate, (marker, ".*", *ignored))))
         self._volatile = volatile
         self._found: Path | None = None
         self._has_searched = False
@@ -76,8 +77,11 @@ class Mirror:
         """Copy the files that have changed in another way than through `state_file`."""
         if not (self._is_whole(self.folder) and (target := self._target(again=True))):
             return
-        for path in self._entries(self.folder):
-            copy = target / path.relative_to(self.folder)
+        copies = dict(self._below(target))
+        for name, entry in self._below(self.folder):
+            if name in copies and _is_same(entry, copies[name]):
+                continue
+            path, copy = self.folder / name, target / name
             with tolerated(_OUTDATED, OSError), suppress(FileNotFoundError):  # another writer has taken over
                 if path.is_dir():  # links lead to the empty ones, too
                     _make_folder(path, copy)
@@ -88,8 +92,7 @@ class Mirror:
         """Remove the copies of what was removed, unless the whole folder is being removed."""
         if not (self._is_whole(self.folder) and (target := self._target())):
             return
-        originals = (self.folder / each.relative_to(target) for each in self._entries(target))
-        gone = [path for path in originals if not os.path.lexists(path)]
+        gone = [self.folder / name for name, _ in self._below(target) if not os.path.lexists(f"{self.folder}/{name}")]
         if gone:
             time.sleep(_REMOVAL_SECONDS)
         for path in gone:
@@ -130,7 +133,7 @@ class Mirror:
         return folder is not None and os.path.isdir(folder / self._marker)  # noqa: PTH112 - it never raises
 
     def _is_ignored(self, name: str) -> bool:
-        return any(fnmatch(name, pattern) for pattern in self._ignored)
+        return self._ignored.match(name) is not None
 
     def _entries(self, path: Path) -> Iterator[Path]:
         """Regular files and folders only: a service that may write one folder must not reach others by a link."""
@@ -139,9 +142,19 @@ class Mirror:
             if stat.S_ISREG(mode) or stat.S_ISDIR(mode):
                 yield path
             if stat.S_ISDIR(mode):
-                for each in path.iterdir():
-                    if not self._is_ignored(each.name):
-                        yield from self._entries(each)
+                yield from (path / name for name, _ in self._below(path))
+
+    def _below(self, folder: Path | str, prefix: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
+        """The same entries below a folder, with relative names. The guard scans often, and a `Path` is slow to make."""
+        with suppress(OSError):  # it was removed meanwhile
+            for entry in list(os.scandir(folder)):
+                if self._is_ignored(entry.name):
+                    continue
+                if entry.is_file(follow_symlinks=False):
+                    yield prefix + entry.name, entry
+                elif entry.is_dir(follow_symlinks=False):
+                    yield prefix + entry.name, entry
+                    yield from self._below(entry.path, f"{prefix}{entry.name}/")
 
 
 def attach(mirror: Mirror) -> None:
@@ -166,7 +179,13 @@ def follow(path: Path) -> None:
         copy(path)
 
 
-def _version(path: Path) -> tuple[int, int] | None:
+def _is_same(original: os.DirEntry[str], copy: os.DirEntry[str]) -> bool:
+    with suppress(OSError):  # the attempt to copy it reports that
+        return copy.is_dir() if original.is_dir() else _version(original) == _version(copy)
+    return False
+
+
+def _version(path: Path | os.DirEntry[str]) -> tuple[int, int] | None:
     with suppress(FileNotFoundError):
         status = path.stat()
         return status.st_size, status.st_mtime_ns

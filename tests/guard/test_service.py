@@ -105,7 +105,7 @@ def test_docker_replaces_a_guard_that_is(served, number):
     before = process.running_guard(served.project)
     os.kill(before.pid, number)
     if number == signal.SIGSTOP:  # as if it had last reported a minute ago
-        stacks.execute(served, "guard", f"rm /tmp/beat; echo {before.pid} 0 >/tmp/beat")
+        stacks.execute(served, "guard", "rm /tmp/beat; echo 0 >/tmp/beat")
     wait_until(
         lambda: (now := process.running_guard(served.project)) and now.pid != before.pid,
         deadline=60,

@@ -67,6 +67,15 @@ def row(situation: str, seen: tuple[Observation, ...], now: float, decision: Dec
     return pytest.param(seen, now, decision, id=situation)
 
 
+def test_any_sign_of_failure_ends_the_calm() -> None:
+    assert view(*HEALTHY).is_calm(100.5)
+    signs = (*missed(100.1), *missed(100.1, new_client=True), Exit("db2", 100.1, "killed"), primary("db2", 100.1))
+    assert [sign for sign in signs if view(*HEALTHY, sign).is_calm(100.5)] == []
+    assert not view(*ALONE).is_calm(100.5)
+    assert not view(*HEALTHY).is_calm(102.0)
+    assert not view(*HEALTHY).with_pause("paused", 100.1).is_calm(100.5)
+
+
 @pytest.mark.parametrize(("seen", "now", "decision"), [
     row("all is well", HEALTHY, 100.5, None),
 
