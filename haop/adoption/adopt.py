@@ -9,7 +9,7 @@ import json
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -32,7 +32,6 @@ from haop.adoption.outage import AdoptionOutage
 from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
-from haop.endpoint import running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
@@ -46,6 +45,7 @@ from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, identity, load, 
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.runtimes.compose.preflight import PullFailed, check_settings
+from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import NO_PROGRESS, Progress
@@ -112,10 +112,15 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
                     watch.enter_context(outage.ended_on_error(proof.Failed, _RehearsalFailed, NotPlaced))
                 outcome.detail = f"{state.container}, volume {state.taken.volume}"
                 is_resumed = state.moved and not state.done
-                state = _take_over(cluster, state, docker, progress, passwords, before_switch=outage.switch)
+                # Since its last `apply` only the record changes, of which a home has the version that decides.
+                is_staged = not (state.moved or project.placement.no_home)
+                with closing(proof.ClientContainer(cluster, state)) as client:
+                    state = _take_over(
+                        cluster, state, docker, progress, passwords, client=client, before_switch=outage.switch
+                    )
                 if not state.done:
-                    replacement.begin(project, "adopt", statistics=bool(state.dump))
-                assessment = up.up(cluster, progress)
+                    replacement.begin(project, replacement.ADOPT, statistics=bool(state.dump))
+                assessment = up.up(cluster, progress, is_staged=is_staged)
                 outcome.detail = "; ".join([outcome.detail, *assessment.warnings])
                 if is_resumed:
                     _verify_resumed(cluster, state, progress)
@@ -126,10 +131,15 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
         state = state.save(folder, done=True)
         if state.override and not state.is_marked:
             placeholder.mark(cluster, state)
-        if state.override:
-            findings.declared_image(project, state.override)  # so that `haop status` need not ask Compose
-        apply(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
+        with alongside(lambda: _remember_image(cluster, state)):
+            apply(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
     return assessment
+
+
+def _remember_image(cluster: Cluster, state: Record) -> None:
+    """So that `haop status` need not ask Compose."""
+    if state.override:
+        findings.declared_image(cluster.project, state.override)
 
 
 def _take_over(
@@ -139,6 +149,7 @@ def _take_over(
     progress: Progress,
     passwords: Sequence[str],
     *,
+    client: proof.ClientContainer,
     before_switch: Callable[[], None],
 ) -> Record:
     """All steps until the application works with db1.
@@ -152,7 +163,7 @@ def _take_over(
     elif state.dump and not state.done:
         _require_unchanged(cluster, state, state.dump.checksum, hint=Hint("return to it: haop adopt --undo", "adopt"))
     elif not state.prepared:
-        _prepare(cluster, state, docker, progress, passwords)
+        _prepare(cluster, state, docker, progress, passwords, client=client)
         state = state.save(folder, prepared=True)
     elif not state.moved:  # an older haop has not created them yet
         apply(cluster, progress)
@@ -171,10 +182,11 @@ def _take_over(
                     proof.admit_clients(cluster)
         return state
     before = {} if state.dump else _settings(cluster, state, docker)
-    with proof.client(cluster, state) as client, defer_signals():  # the application has no database meanwhile
+    asking = client.get()
+    with defer_signals():  # the application has no database meanwhile
         state = _move(cluster, state, docker, progress)
         before_switch()
-        return _switch(cluster, state, client, before, progress)
+        return _switch(cluster, state, asking, before, progress)
 
 
 def _with_present_container(state: Record, docker: OldContainerClient) -> Record:
@@ -206,7 +218,13 @@ def _write(folder: Path, adoption: Adoption) -> Record:
 
 
 def _prepare(
-    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
+    cluster: Cluster,
+    state: Record,
+    docker: OldContainerClient,
+    progress: Progress,
+    passwords: Sequence[str],
+    *,
+    client: proof.ClientContainer,
 ) -> None:
     """Run every step that can be done, and can fail, while the old server still runs."""
     old, spec = docker.find(state.container), cluster.project.spec
@@ -216,27 +234,24 @@ def _prepare(
         )
     if node_image(spec).startswith(f"haop-adopted-{spec.name}:"):
         docker.tag(old, node_image(spec))
-    _rehearse(cluster, state, progress)
-    with progress.step(f"create haop's roles in {old.name}, write a checkpoint"):
-        server = docker.query_server(old)
+    _rehearse(cluster, state, client, progress)
+    with _ending_rehearsal(cluster, state), progress.step(f"create haop's roles in {old.name}, write a checkpoint"):
+        server = docker.query_catalogue(old)
         known = plan.known_passwords(old, server, passwords)
         docker.run_script(old, accounts.script(cluster, state.accounts, server, known))
         docker.checkpoint(old)
 
 
-def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
-    """Create the images and containers, and try them."""
-    spec = cluster.project.spec
+def _rehearse(cluster: Cluster, state: Record, client: proof.ClientContainer, progress: Progress) -> None:
+    """Create the images and containers, and try them. `_ending_rehearsal` must follow."""
     try:
-        with progress.step("check settings, images and names"):
-            containers = cluster.runtime.containers("db1")
-            check_settings(containers, node_image(spec), cluster.settings())
-            containers.remove(spec.nodes[1].name)  # of a rehearsal that was interrupted
-        apply(cluster, progress)
-        with progress.step("rehearse: a throwaway node and the endpoint, from the application's network"):
-            running.provide_service(cluster)
-            proof.rehearse(cluster, state)
-        apply(cluster, NO_PROGRESS)
+        proof.remove_rehearsal(cluster, state)  # one that was interrupted
+        with _blaming_settings(cluster), ExitStack() as on_error:
+            apply(cluster, progress)
+            on_error.callback(proof.remove_rehearsal, cluster, state)
+            with progress.step("rehearse: a throwaway node and the endpoint, from the application's network"):
+                proof.rehearse(cluster, state, client)
+            on_error.pop_all()
     except NotPlaced:
         raise
     except HaopError as error:
@@ -244,6 +259,24 @@ def _rehearse(cluster: Cluster, state: Record, progress: Progress) -> None:
         is_refused = isinstance(error, Refused) and not isinstance(error, PullFailed)
         hint = None if is_refused or commands_of(error.hint) else error.hint
         raise _RehearsalFailed(error.message, hint=hint) from error
+
+
+@contextmanager
+def _blaming_settings(cluster: Cluster) -> Iterator[None]:
+    """The throwaway node tries the image and the settings. If it fails, their own check names the cause better."""
+    try:
+        yield
+    except HaopError:
+        check_settings(cluster.runtime.containers("db1"), node_image(cluster.project.spec), cluster.settings())
+        raise
+
+
+@contextmanager
+def _ending_rehearsal(cluster: Cluster, state: Record) -> Iterator[None]:
+    """Remove the rehearsal's containers while the block runs; then create the real ones."""
+    with alongside(lambda: proof.remove_rehearsal(cluster, state), cluster.runtime.prepare_create):
+        yield
+    apply(cluster, NO_PROGRESS)
 
 
 def _abandon(cluster: Cluster, state: Record) -> None:
@@ -280,7 +313,10 @@ def _restore(
     if reasons := problems.of_server(old, server, len(spec.nodes), known):
         raise HaopError("; ".join(reason.message for reason in reasons), hint=reasons[0].hint)
     docker.create_volume(spec.application.volumes["db1"])
-    _rehearse(cluster, state, progress)
+    with closing(proof.ClientContainer(cluster, state)) as client:
+        _rehearse(cluster, state, client, progress)
+        with _ending_rehearsal(cluster, state):
+            client.close()
     if state.override:  # only to see that Compose accepts it; until the cluster has the data, the old service must work
         with defer_signals():
             override.write(state.override, state.taken.volume)
@@ -310,7 +346,7 @@ def _settings(cluster: Cluster, state: Record, docker: OldContainerClient) -> di
     """The settings of a new session of the application on the old server, as far as its restart would keep them."""
     if not (old := docker.find(state.id)).running:  # an earlier call has stopped it
         return {}
-    pending = docker.query_server(old).pending
+    pending = docker.query_catalogue(old).pending
     try:
         found = json.loads(docker.ask(old, cluster.accounts.application, proof.settings_query(cluster.project.spec)))
     except HaopError:  # its pg_hba.conf may admit that role only from the network
@@ -368,8 +404,11 @@ def _switch(
 def _verify_resumed(cluster: Cluster, state: Record, progress: Progress) -> None:
     """Clients may have written since the interruption, so a failure undoes nothing."""
     try:
-        with progress.step(f"connect as {cluster.project.spec.owner}"), proof.client(cluster, state) as client:
-            proof.verify(cluster, state, client, {})
+        with (
+            progress.step(f"connect as {cluster.project.spec.owner}"),
+            closing(proof.ClientContainer(cluster, state)) as client,
+        ):
+            proof.verify(cluster, state, client.get(), {})
     except proof.Failed as error:
         raise HaopError(error.message, hint=Hint("see: haop status; to go back: haop adopt --undo", "adopt")) from error
 

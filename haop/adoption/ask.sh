@@ -5,8 +5,10 @@
 set -eu
 port=$(sed -n 4p "$HAOP_DATA/postmaster.pid" 2>/dev/null || true)
 folder=$(sed -n 5p "$HAOP_DATA/postmaster.pid" 2>/dev/null || true)
+psql=/usr/lib/postgresql/${PG_MAJOR:-}/bin/psql  # in Debian's images PATH leads to a slow wrapper
+if [ ! -x "$psql" ]; then psql=psql; fi
 unset PGTZ PGDATESTYLE PGCLIENTENCODING PGGEQO PGAPPNAME PGHOSTADDR PGSERVICE  # of the container's clients
 printf '%s\n' "$HAOP_DATABASES" | while IFS= read -r database; do
-    printf '%s\n' "$HAOP_SQL" | PGPASSWORD=$HAOP_PASSWORD PGDATABASE=$database psql -XAtqw -v ON_ERROR_STOP=1 \
+    printf '%s\n' "$HAOP_SQL" | PGPASSWORD=$HAOP_PASSWORD PGDATABASE=$database "$psql" -XAtqw -v ON_ERROR_STOP=1 \
         -v SHOW_CONTEXT=never -h "${folder:-/var/run/postgresql}" -p "${port:-5432}" -U "$HAOP_LOGIN" -f - || exit
 done

@@ -191,7 +191,19 @@ class OldContainerClient:
         raise Refused(f"{name} is now another image than the one that runs, which cannot be pulled", hint=hint)
 
     def query_server(self, old: OldContainer) -> OldServer:
-        """Query the container's server.
+        """Query the container's server, and its disk.
+
+        Raises:
+            Refused: the server does not answer.
+        """
+        server = self.query_catalogue(old)
+        script = 'df -Pk / | tail -n 1; find "$HAOP_DATA" -maxdepth 1 -type l'
+        free, *links = self._shell(old.id, script, "root", {"HAOP_DATA": server.data}).splitlines()
+        names = tuple(PurePosixPath(link).name for link in links)
+        return replace(server, links=names, free_bytes=int(free.split()[3]) * 1024)
+
+    def query_catalogue(self, old: OldContainer) -> OldServer:
+        """Query only the server: the result has no `links` and no `free_bytes`.
 
         Raises:
             Refused: the server does not answer.
@@ -201,12 +213,7 @@ class OldContainerClient:
         except HaopError as error:
             hint = "is that the service of the database? haop runs `psql` inside it: check that it can connect there"
             raise Refused(f"{old.name}: {error.message}", hint=hint) from error
-        data = answer["data"]
-        disk = self._shell(
-            old.id, 'df -Pk / | tail -n 1; find "$HAOP_DATA" -maxdepth 1 -type l', "root", {"HAOP_DATA": data}
-        )
-        free, *links = disk.splitlines()
-        return OldServer.from_rows(answer, [PurePosixPath(link).name for link in links], int(free.split()[3]) * 1024)
+        return OldServer.from_rows(answer)
 
     def connects_out(self, old: OldContainer, server: OldServer) -> bool:
         """Whether the server seems to connect to other services."""

@@ -49,6 +49,8 @@ def _is_whole(root: Path) -> bool:
 
 def _candidates(service: str, folder: Path) -> list[str]:
     """Reading a cluster takes a container, so the likely ones come first, and a first adoption reads none."""
+    if not (clusters := applied_volume.clusters()):
+        return []
     name = folder.resolve().name
     with connect_client() as docker, suppress(Refused):  # no container, or none whose server answers
         old = docker.find(service, folder)
@@ -56,7 +58,7 @@ def _candidates(service: str, folder: Path) -> list[str]:
             name = old.project.name
             # After an adoption by dump, the old server can still run on its volume.
             if old.running and old.version and not (old.managed_by_haop or old.needs_dump):
-                docker.query_server(old)
+                docker.query_catalogue(old)
                 return []
     prefix = name_from(Path(name))
-    return sorted(applied_volume.clusters(), key=lambda cluster: not cluster.startswith(prefix))
+    return sorted(clusters, key=lambda cluster: not cluster.startswith(prefix))

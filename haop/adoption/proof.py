@@ -5,8 +5,8 @@ It tries a throwaway node before anything stops, and the real one while the clie
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
@@ -16,6 +16,7 @@ from haop.cluster import Cluster
 from haop.docker import helpers, temporary
 from haop.docker.containers import Containers
 from haop.docker.files import packed
+from haop.endpoint import running
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.config.endpoint import PRIMARY_NAME
@@ -23,6 +24,7 @@ from haop.model.config.sections import OWN_PARAMETERS
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.text import one_line, shortened
 from haop.postgres.connection import Login
+from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
@@ -30,6 +32,10 @@ _ENDPOINT = PrimaryEndpoint.name
 _ROOT = PurePosixPath("/")
 _START_SECONDS, _ROUTE_SECONDS = 600.0, 15.0
 _HOLD_SECONDS = 60  # then the endpoint admits all clients, even if haop has died
+_REUSE_SECONDS = 120.0
+_WITHOUT_WRAPPER = 'PATH="/usr/lib/postgresql/${PG_MAJOR:-}/bin:$PATH"; '  # Debian's wrapper in Perl starts slowly
+# An exec for each attempt would slow the server's start down.
+_AWAIT_SERVER = "for _ in $(seq 10); do pg_isready --quiet --host 127.0.0.1 && exit; sleep 0.05; done; exit 1"
 _WRITE = "SELECT FROM txid_current();"  # a standby refuses it
 # They follow from the node's paths, its certificate and the connection.
 _OF_THE_NODE = re.compile(r"ssl.*|unix_socket_.*|tcp_.*|log_(directory|filename)|max_stack_depth|wal_log_hints|.*_type")
@@ -52,7 +58,7 @@ class Client:
         """The output of psql, with libpq's defaults. Raises `Failed`, with its error."""
         variables = {"PGHOST": host, "PGPORT": str(self.port), "PGUSER": login.user, "PGDATABASE": login.database}
         variables |= {"PGPASSWORD": login.password, "PGCONNECT_TIMEOUT": "5"}
-        argv = ("psql", "-XAtqw", "-v", "ON_ERROR_STOP=1", "-c", statement)
+        argv = ("sh", "-c", _WITHOUT_WRAPPER + 'exec psql -XAtqw -v ON_ERROR_STOP=1 -c "$0"', statement)
         done = helpers.run_in(self.containers, self.id, argv, variables)
         if done.code:
             reason = " ".join(done.err.split()).removeprefix("psql: error: ")
@@ -60,16 +66,41 @@ class Client:
         return done.out.strip()
 
 
-@contextmanager
-def client(cluster: Cluster, state: Record) -> Iterator[Client]:
-    spec, containers = cluster.project.spec, cluster.runtime.containers(_ENDPOINT)
-    network = override.network(state.override) if state.override else spec.name
-    with helpers.idle(containers, node_image(spec), "adopt-client", network) as (container, address):
-        yield Client(containers, container, address, state.override.port if state.override else INNER_PORT)
+class ClientContainer:
+    """Starts the client at its first use, and keeps it for the next proof until `close`."""
+
+    def __init__(self, cluster: Cluster, state: Record) -> None:
+        self._cluster = cluster
+        self._lines = state.override
+        self._removal = ExitStack()
+        self._client: Client | None = None
+        self._usable_until = 0.0
+
+    def get(self) -> Client:
+        """A running client. It is a new one after a long step, because the container ends by itself."""
+        spec, containers = self._cluster.project.spec, self._cluster.runtime.containers(_ENDPOINT)
+        is_recent = SYSTEM_CLOCK.monotonic() < self._usable_until
+        if self._client and is_recent and helpers.is_running(containers, self._client.id):
+            return self._client
+        self.close()
+        network, port = spec.name, INNER_PORT
+        if self._lines:
+            network, port = override.network(self._lines), self._lines.port
+        idle = helpers.idle(containers, node_image(spec), "adopt-client", network)
+        container, address = self._removal.enter_context(idle)
+        self._client = Client(containers, container, address, port)
+        self._usable_until = SYSTEM_CLOCK.monotonic() + _REUSE_SECONDS
+        return self._client
+
+    def close(self) -> None:
+        self._client = None
+        self._removal.close()
 
 
-def rehearse(cluster: Cluster, state: Record) -> None:
+def rehearse(cluster: Cluster, state: Record, client: ClientContainer) -> None:
     """Start a node on throwaway data, and the real endpoint beside the old service, and connect through it.
+
+    Call `remove_rehearsal` afterwards, also after an error.
 
     Raises:
         HaopError: with the cause.
@@ -77,22 +108,28 @@ def rehearse(cluster: Cluster, state: Record) -> None:
     spec, runtime, secrets = cluster.project.spec, cluster.runtime, cluster.secrets
     node, services = spec.nodes[1].name, cluster.services()
     containers = runtime.containers(node)
-    with ExitStack() as cleanup:
-        cleanup.callback(containers.remove, node)  # its data are in the container itself
-        containers.files.put(node, _ROOT, packed({PurePosixPath("haop-rehearsal"): ""}))
-        runtime.start(services[node])
+    containers.files.put(node, _ROOT, packed({PurePosixPath("haop-rehearsal"): ""}))
+    with alongside(lambda: runtime.start(services[node])):  # first, because its initdb takes longest
+        running.provide_service(cluster)
+    with alongside(client.get):
         if state.override:
-            host = f"{spec.name}-adopt-rehearsal"
-            cleanup.enter_context(temporary.named(containers.client, host))
+            host = endpoint = _second_endpoint(spec)
             application.run_beside(state.override, host, cluster.project.state)
         else:
-            host = PRIMARY_NAME
-            cleanup.callback(containers.remove, _ENDPOINT)
             runtime.start(services[_ENDPOINT])
-        asking = cleanup.enter_context(client(cluster, state))
-        login = Login(user=secrets.monitor_user, password=secrets.monitor_password)
-        endpoint = host if state.override else containers.id(_ENDPOINT)
-        _await_answer(cluster, node, endpoint, lambda: asking.ask(host, login, _WRITE))
+            host, endpoint = PRIMARY_NAME, containers.id(_ENDPOINT)
+    asking, login = client.get(), Login(user=secrets.monitor_user, password=secrets.monitor_password)
+    _await_answer(cluster, node, endpoint, lambda: asking.ask(host, login, _WRITE))
+
+
+def remove_rehearsal(cluster: Cluster, state: Record) -> None:
+    """Remove its node and its endpoint, if they exist. The node's data are in the container itself."""
+    spec, containers = cluster.project.spec, cluster.runtime.containers(_ENDPOINT)
+    with alongside(lambda: containers.remove(spec.nodes[1].name)):
+        if state.override:
+            temporary.remove(containers.client, _second_endpoint(spec))
+        else:
+            containers.remove(_ENDPOINT)
 
 
 def hold_clients(asking: Client) -> float:
@@ -148,6 +185,10 @@ def changed_settings(
     return [name for name in compared if before[name] != after.get(name)]
 
 
+def _second_endpoint(spec: ClusterSpec) -> str:
+    return f"{spec.name}-adopt-rehearsal"
+
+
 def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], str]) -> str:
     """Ask until the endpoint in that container answers: as long as the node starts, and then for some seconds."""
     containers, failures = cluster.runtime.containers(node), []
@@ -164,7 +205,7 @@ def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], 
         if not found or found["RestartCount"] or not found["State"]["Running"]:
             raise Failed(f"{node} does not start: {_last_lines(containers, containers.id(node))}")
         with suppress(HaopError):  # it is starting; the wait reports one that never answers
-            containers.execute(node, "pg_isready", "--quiet", "--host", "127.0.0.1")
+            containers.execute(node, "sh", "-c", _WITHOUT_WRAPPER + _AWAIT_SERVER)
             return True
         return False
 

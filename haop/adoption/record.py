@@ -153,7 +153,7 @@ class OldServer:
     free_bytes: int = 0  # on the disk for the standbys' volumes
 
     @classmethod
-    def from_rows(cls, row: Mapping[str, Any], links: Sequence[str], free_bytes: int) -> Self:
+    def from_rows(cls, row: Mapping[str, Any]) -> Self:
         lists = ("tablespaces", "slots", "rules", "sources", "locale", "closed", "logical_slots", "subscriptions")
         row = dict(row)
         hidden, options = row.pop("hidden"), _options(row.pop("command_line"))
@@ -166,7 +166,7 @@ class OldServer:
             "roles": tuple(OldRole(**role) for role in row["roles"]),
             "hba_trust_lines": tuple(map(tuple, row["hba_trust_lines"])),
         } | {name: tuple(row[name]) for name in lists}
-        return cls(**{**row, **parts}, links=tuple(links), free_bytes=free_bytes)
+        return cls(**{**row, **parts})
 
     def role(self, name: str) -> OldRole | None:
         return next((role for role in self.roles if role.name == name), None)

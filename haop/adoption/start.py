@@ -53,11 +53,12 @@ def choose(lines: Override, started: ComposeProject, volume: str, root: Path, *,
     candidates = files[::-1]  # of two that are equally good, the first wins
     if lines.file in files and override.is_written(lines):
         candidates.sort(key=lambda file: file != lines.file)
-    served = {
-        file: [way for way in others if way.is_same_database and stack.works(way, file)]
-        for file in candidates
-        if stack.works(own, file)
-    }
+    of_database, served = [way for way in others if way.is_same_database], {}
+    for candidate in candidates:
+        if stack.works(own, candidate):
+            served[candidate] = [way for way in of_database if stack.works(way, candidate)]
+            if served[candidate] == of_database:  # no file can be better, and each costs a run of Compose
+                break
     file = max(served, key=lambda each: len(served[each]))
     project = replace(started, files=[each for each in files if each == file or _is_users(each, lines)])
     copy = override.copy_path(file, root) if _is_users(file, lines) else None

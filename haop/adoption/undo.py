@@ -159,10 +159,9 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
                     )
                 down.down(cluster, progress, volumes=False, report=lambda _: None)
             state = state.save(root, released=True)
-        if state.returns_old_data:
-            for step in dump.STEPS:  # of a haop that was killed
-                docker.remove_container(f"{spec.name}-adopt-{step}")
-        else:
+        for step in (*dump.STEPS, "client", "rehearsal"):  # of a haop that was killed
+            docker.remove_container(f"{spec.name}-adopt-{step}")
+        if not state.returns_old_data:
             with progress.step(f"move the data back in {state.returned.volume}"):
                 _move_back(cluster, state, docker)
         with progress.step(f"start {state.container}"):

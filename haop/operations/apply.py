@@ -18,22 +18,27 @@ class Applied(NamedTuple):
     outdated: Sequence[str]  # the running services that need a restart for it
 
 
-def apply(cluster: Cluster, progress: Progress, services: Mapping[str, Service] | None = None) -> Applied:
+def apply(
+    cluster: Cluster, progress: Progress, services: Mapping[str, Service] | None = None, *, is_staged: bool = False
+) -> Applied:
     """Make the cluster's configuration the applied one, and create these services for it; by default all.
 
     It never reads `haop.toml` or `.env`: a cluster that was opened with its applied configuration gets that again,
-    with only haop's own edits. Nothing is started or restarted.
+    with only haop's own edits. Nothing is started or restarted. `is_staged`: this command has applied the same
+    configuration before, so only missing parts are created.
 
     Raises:
         Refused: the configuration is the folder's, and a file of `stack/` was edited by hand.
     """
     project = cluster.project
-    render.write_stack(cluster, progress)
+    if not is_staged:
+        render.write_stack(cluster, progress)
     everything = cluster.services()  # it issues the certificates that are staged
     if services is None:
         services = everything
-    config_file.save_edits(project)
-    applied.stage(project, cluster.runtime.applied_files)
+    if not is_staged:
+        config_file.save_edits(project)
+        applied.stage(project, cluster.runtime.applied_files)
     if cluster.deployment.has_service_network and services.keys() != everything.keys():
         cluster.runtime.provide(everything)  # their secrets are applied together, and the folder's may be stale
     outdated = cluster.runtime.create(services, progress.step)

@@ -16,7 +16,7 @@ from haop.model.hint import Hint, commands_of
 from haop.operations import declared, restart, status
 from haop.project import replacement
 from haop.project.replacement import Failure, Replacement, Task
-from haop.system.progress import Progress
+from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 
 _DISABLED = "SELECT DISTINCT subname::text FROM pg_subscription WHERE NOT subenabled ORDER BY 1"
@@ -32,6 +32,14 @@ def prepare(cluster: Cluster, progress: Progress) -> Replacement | None:
             _do(cluster, Task.ARCHIVE, record, progress)
             replacement.write(cluster.project, record := _without(record, Task.ARCHIVE))
     return record
+
+
+def begin_archive(cluster: Cluster, record: Replacement) -> None:
+    """Let the archive of an adopted database start while the standbys do. `complete` waits for it."""
+    is_first = record.by == replacement.ADOPT and not (record.are_older or record.is_other_cluster)
+    if is_first and {Task.START, Task.ARCHIVE} <= {*record.tasks} and cluster.engine.observe().primary:
+        with suppress(HaopError, OSError):  # it is tried again in its turn
+            _do(cluster, Task.ARCHIVE, record, NO_PROGRESS)
 
 
 def complete(cluster: Cluster, record: Replacement, progress: Progress) -> status.Assessment:

@@ -26,8 +26,6 @@ from haop.system.progress import Progress
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.
 Consent: TypeAlias = Callable[[Sequence[str]], bool]
 
-_RESTART_NEEDED = "restart-needed"
-
 
 def refuse(_plan: Sequence[str]) -> bool:
     """Allow no restart and no removal."""
@@ -42,6 +40,7 @@ def up(
     prune: bool = False,
     accept_loss: bool = False,
     declarations: bool = True,
+    is_staged: bool = False,
 ) -> status.Assessment:
     """Start, clone or rejoin what is not running, apply the cluster's configuration, and verify replication.
 
@@ -54,6 +53,7 @@ def up(
         prune: whether to remove the nodes and services that are no longer in `haop.toml`.
         accept_loss: over hosts, whether to start although a node that cannot be read may have later data.
         declarations: whether to apply the further roles and databases, and the extensions; a repair does without.
+        is_staged: the caller has just applied this cluster, and will apply it again for its own records.
 
     Raises:
         Refused: a condition is not met; nothing was started, unless only a server could show that.
@@ -65,8 +65,15 @@ def up(
     if declarations:
         declared.check(cluster)
     consent = outage.asking()(consent)
+    staged = cluster if is_staged else None
     attempt = partial(
-        _up, progress=progress, consent=consent, prune=prune, accept_loss=accept_loss, declarations=declarations
+        _up,
+        progress=progress,
+        consent=consent,
+        prune=prune,
+        accept_loss=accept_loss,
+        declarations=declarations,
+        staged=staged,
     )
     with cluster.accounts.sessions.reusing(), outage.watched(cluster, progress):
         cluster = follow_changes(cluster, progress)
@@ -85,7 +92,14 @@ def follow_changes(cluster: Cluster, progress: Progress) -> Cluster:
 
 
 def _up(
-    cluster: Cluster, *, progress: Progress, consent: Consent, prune: bool, accept_loss: bool, declarations: bool
+    cluster: Cluster,
+    *,
+    progress: Progress,
+    consent: Consent,
+    prune: bool,
+    accept_loss: bool,
+    declarations: bool,
+    staged: Cluster | None,
 ) -> status.Assessment:
     engine = cluster.engine
     rearrangement = engine.plan_host_changes()
@@ -115,11 +129,13 @@ def _up(
     with cluster.accounts.sessions.reusing(), ExitStack() as recorded:  # an edited cluster has sessions of its own
         with orphans.never_promoted(cluster, orphan_names):
             with claims.claim(cluster.project, new_nodes, cloning=True):
-                cluster, outdated = apply(cluster, progress, services)
+                cluster, outdated = apply(cluster, progress, services, is_staged=cluster is staged)
                 for feature in features():
                     feature.before_start(cluster, orphan_names)
                 outcome = recorded.enter_context(audited(cluster.project, "up"))
                 recorded.enter_context(disks.explain_disk_full(cluster))
+                if replaced:
+                    ending.begin_archive(cluster, replaced)
                 outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
             confirm(cluster)
             _clean_up(cluster, progress)
@@ -129,15 +145,13 @@ def _up(
             engine.record_hosts(forget_silent=prune)
             for feature in hooks:
                 feature.after_up(cluster, progress)
-        assessment = _restart_outdated(cluster, outdated, progress, consent, renews_routes=_renews_routes(cluster))
-        if not any(finding.code == _RESTART_NEEDED for finding in assessment.findings):
+        # Warnings leave the health, and with it the exit code, as it is.
+        warnings = _restart_outdated(cluster, outdated, progress, consent, renews_routes=_renews_routes(cluster))
+        if not warnings:
             render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again
         if declarations:  # after the restarts: an extension may need their image, or their libraries
             declared.converge(cluster, progress)
-        # These leave the health, and with it the exit code, as it is.
-        warnings = tuple(finding for finding in assessment.findings if finding.code == _RESTART_NEEDED)
-        if replaced:
-            assessment = ending.complete(cluster, replaced, progress)
+        assessment = ending.complete(cluster, replaced, progress) if replaced else status.observe(cluster)
         warnings += orphans.findings(() if prune else orphan_names) + sizing.findings(cluster.project.spec)
         warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
         return replace(assessment, findings=tuple(dict.fromkeys((*assessment.findings, *warnings))))
@@ -237,8 +251,8 @@ def _renews_routes(cluster: Cluster) -> bool:
 
 def _restart_outdated(
     cluster: Cluster, outdated: Sequence[str], progress: Progress, consent: Consent, *, renews_routes: bool
-) -> status.Assessment:
-    """Restart the outdated services, if `consent` allows it; otherwise add a finding to the assessment."""
+) -> tuple[Finding, ...]:
+    """Restart the outdated services, if `consent` allows it; otherwise return a finding."""
     specs = cluster.project.spec.sidecars
     outdated = [name for name in outdated if not (name in specs and specs[name].is_guard)]  # its feature has done it
     needs_no_consent = {
@@ -249,12 +263,11 @@ def _restart_outdated(
         outdated = [name for name in outdated if name not in unasked]
     changes = cluster.engine.pending(outdated)
     if not changes:
-        return status.observe(cluster)
+        return ()
     plan = _restart_plan(cluster, changes)
     cluster.accounts.sessions.close_idle()  # the answer may take long
     if not consent(plan):
-        assessment = status.observe(cluster)
-        return replace(assessment, findings=(*assessment.findings, _restart_needed(changes)))
+        return (_restart_needed(changes),)
     nodes = {node.name for node in cluster.project.spec.nodes}
     if nodes & changes.waiting:
         restarts.rolling(cluster, progress, outdated, only=changes.waiting)
@@ -264,7 +277,7 @@ def _restart_outdated(
         raise Degraded(
             f"still needs a restart: {'; '.join(remaining.summary())}", hint=Hint("haop restart --rolling", "restart")
         )
-    return status.observe(cluster)
+    return ()
 
 
 def _restart_plan(cluster: Cluster, changes: Restarts) -> tuple[str, ...]:
@@ -290,7 +303,7 @@ def _restart_plan(cluster: Cluster, changes: Restarts) -> tuple[str, ...]:
 
 def _restart_needed(changes: Restarts) -> Finding:
     return Finding(
-        code=_RESTART_NEEDED,
+        code="restart-needed",
         severity=Severity.INFO,
         message=f"not yet in effect: {'; '.join(changes.summary())}",
         hint=Hint("restart one node after the other: haop up --yes", "up"),

@@ -12,6 +12,7 @@ from haop.project import Project
 from haop.project.record_file import RecordFile
 
 FILE = "replaced.json"
+ADOPT = "adopt"  # the only command whose backups have no history
 MOVE_BACK = "move --back"  # the only command that starts older data as they are
 
 
