@@ -37,7 +37,7 @@ from haop.model.hint import Hint
 from haop.operations import init
 from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
-from haop.project import CONFIG, adopted_projects, env_file, load, rendering
+from haop.project import CONFIG, adopted_projects, env_file, load, location, rendering
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import NO_PROGRESS, Progress
 
@@ -295,6 +295,7 @@ def _ports(old: OldContainer, server: OldServer, options: AdoptOptions, *, in_pl
 def _check_project(folder: Path, adoption: Adoption) -> None:
     """Refuse a folder that is not empty, and a name that is in use."""
     spec, rendered = adoption.spec, files(adoption)
+    location.require_trusted_place(folder)
     check_config(rendered[CONFIG])
     existing = [name for name in (*rendered, "stack") if (folder / name).exists() and name != ".gitignore"]
     if existing and not record.path(folder).exists():

@@ -43,6 +43,7 @@ from haop.project import (
     Edit,
     identity,
     load,
+    location,
     records_of,
     relation,
     toml_text,
@@ -97,6 +98,7 @@ def plan(url: str, start: Path, port: int | None, wish: Wish, progress: Progress
     spec, source = files.specification(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
     original = Record.parse(offer.files.get(f"{STATE}/adopt.json"))
     root = _folder(start.resolve(), spec, original)
+    location.require_trusted_place(root)
     if _is_new(root, offer, spec):
         made, is_clone = _new_follower(remote, offer, root, source, wish), True
         adoption = made.place.copy.record if made.place.copy else None

@@ -3,9 +3,10 @@
 import os
 import re
 import shlex
+import shutil
 import tomllib
-from collections.abc import Mapping
-from contextlib import closing, suppress
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -22,7 +23,19 @@ from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
 from haop.operations import render, sizing
 from haop.postgres.binaries import INSTALL_WHEEL, installations
-from haop.project import CONFIG, ENV, STATE, Project, env_file, identity, load_folder, rendering, toml_text
+from haop.project import (
+    CONFIG,
+    ENV,
+    STACK,
+    STATE,
+    Project,
+    env_file,
+    identity,
+    load_folder,
+    location,
+    rendering,
+    toml_text,
+)
 from haop.runtimes.hosts import ssh
 from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
@@ -95,9 +108,10 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     chosen = None if wanted else _choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
     files = with_protection(rendering.project(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
-    project = write_project(folder, files, Protection() if spec.hosts else options.protection)
-    project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes")
-    render.refresh(Cluster.of(project))
+    with _new_project(folder, files, Protection() if spec.hosts else options.protection) as project:
+        detail = f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes"
+        project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=detail)
+        render.refresh(Cluster.of(project))
     return InitResult(load_folder(folder), created=True, runtime_reason=chosen.reason if chosen else None)
 
 
@@ -130,23 +144,45 @@ def write_project(folder: Path, files: dict[str, str], protection: Protection | 
     Raises:
         Refused: their content is invalid, the folder cannot be written, or it already has files with these names.
     """
+    with _new_project(folder, files, protection or Protection()) as project:
+        return project
+
+
+@contextmanager
+def _new_project(folder: Path, files: dict[str, str], protection: Protection) -> Iterator[Project]:
+    """Write a project. An error, also one of the block, removes the new files and folders."""
     check_config(files[CONFIG])
     check_length(folder / STATE)
     if taken := [name for name in (*files, "stack") if (folder / name).exists() and name != ".gitignore"]:
         hint = "move it away, or choose another folder; haop does not overwrite it"
         raise Refused(f"{folder} already has a {taken[0]}, but no {CONFIG}", hint=hint)
-    _create_backup_folder(protection or Protection())
-    missing = [path for path in (folder, *folder.parents) if not path.exists()]
+    location.require_trusted_place(folder)
+    wanted = [folder, Path(protection.backup)] if protection.backup else [folder]
+    new_folders = {path for each in wanted for path in (each, *each.parents) if not os.path.lexists(path)}
+    new_files = [folder / name for name in (*files, STACK, STATE) if not os.path.lexists(folder / name)]
+    written: list[Path] = []
     try:
-        state_file.make_folder(folder, mode=0o777)
+        _create_backup_folder(protection)
+        _write_folder(folder, files)
+        written = new_files  # not earlier: they might be those of another command that was quicker
+        yield load_folder(folder)
+    except HaopError:
+        for path in written:
+            shutil.rmtree(path, ignore_errors=True)
+            path.unlink(missing_ok=True)
+        for path in sorted(new_folders, reverse=True):
+            with suppress(OSError):
+                path.rmdir()
+        raise
+
+
+def _write_folder(folder: Path, files: dict[str, str]) -> None:
+    try:
+        state_file.make_folder(folder, mode=0o775)
         identity.release(folder)
         _write_new(folder, files)
     except OSError as error:
-        for path in missing:
-            with suppress(OSError):
-                path.rmdir()
         raise Refused(f"cannot write to {folder}: {error.strerror}", hint="choose a folder that is yours") from error
-    return load_folder(folder)
 
 
 def specification(folder: Path, options: InitOptions, runtime: str) -> ClusterSpec:

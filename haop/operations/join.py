@@ -14,7 +14,19 @@ from haop.model.config.spec import node_image
 from haop.model.config.table import nearest
 from haop.model.hint import Hint
 from haop.operations import render, wishes
-from haop.project import CONFIG, ENV, Project, applied, certificates, cluster_id, load, load_folder, migration, moved
+from haop.project import (
+    CONFIG,
+    ENV,
+    Project,
+    applied,
+    certificates,
+    cluster_id,
+    load,
+    load_folder,
+    location,
+    migration,
+    moved,
+)
 from haop.project.audit import record
 from haop.runtimes.compose import applied_volume
 from haop.runtimes.hosts import shared_files
@@ -113,6 +125,7 @@ def complete(root: Path, files: applied.Files, name: str) -> Joined:
         raise Refused(
             f"{root / ENV} lacks the CLUSTER_ID of {name}", hint="to get the cluster's own file, move it away"
         )
+    location.require_trusted_place(root)
     with suppress(OSError):  # Docker creates an empty folder of root's for a mount that is missing
         if not os.access(root, os.W_OK):
             root.rmdir()

@@ -112,6 +112,12 @@ def _written_paths(root: Path) -> Iterator[Path]:
         folders[:] = [name for name in folders if not name.startswith("postgres-")]  # a copy of PostgreSQL's package
 
 
+def require_trusted_place(root: Path) -> None:
+    """Before a project is written: raises `Refused` if it could not be opened there."""
+    with suppress(OSError):  # the attempt to write explains that better
+        trusted(root)
+
+
 def trusted(root: Path) -> Path:
     """Returns `root`; raises `Refused` if other users can change its files."""
     rendered = (f"{STACK}/{path.name}" for path in (root / STACK).glob("*"))

@@ -122,7 +122,7 @@ def require_trusted(folder: Path, *names: str) -> None:
     """Refuse a project in which other users, except root, can control what haop does.
 
     Args:
-        folder: the project's folder.
+        folder: the project's folder; it may not exist yet.
         names: the files in it that control haop; they may be missing.
 
     Raises:
@@ -140,7 +140,7 @@ def require_trusted(folder: Path, *names: str) -> None:
                     hint=f"run haop as {name}, or in a folder of your own",
                 )
     if me == 0 and not theirs:
-        for part in (*(folder / name for name in names if (folder / name).exists()), folder, *folder.parents):
+        for part in filter(Path.exists, (*(folder / name for name in names), folder, *folder.parents)):
             status = part.stat()
             if others_write(status) and not (status.st_mode & stat.S_ISVTX and part in folder.parents):
                 raise Refused(
