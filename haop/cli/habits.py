@@ -36,6 +36,7 @@ _HINTS = {
         "ls list wait health volumes": "haop status",
         "port": "the address for applications: haop dsn; that of each node: haop status",
         "scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
+        "changes": "to list drops, truncations, and large deletes and updates: haop backup changes",
         "reload": "to apply haop.toml and .env: haop up",
         "compose docker": "omit that word: haop up, haop status, haop logs, haop down",
         "-f --file -p --project-name --project-directory --env-file --profile": _FOLDER,

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from haop.follow.config import link_of
 from haop.model.finding import Finding, Severity
 from haop.project import Project, locks, relation
 from haop.project.relation import Stage
@@ -23,5 +24,8 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
     elif own.stage is Stage.SUPERSEDED:
         message = f"{own.peer} was promoted, and takes the writes; this cluster is fenced"
         message += f"; it has {own.divergence.summary} that {own.peer} lacks" if own.divergence else ""
-        hint = f"stop the application here; then make this cluster the follower of {own.peer}: haop follow"
+        hint = f"make this cluster the follower of {own.peer}: haop follow"
+        link = link_of(project.spec)
+        if not (link and link.files):  # with a copy of its files, haop stops the application
+            hint = f"stop the application here; then {hint}"
         yield Unfinished(Finding(code="superseded", severity=Severity.ERROR, message=message, hint=hint), _OWN)

@@ -54,3 +54,10 @@ def test_other_errors_stay_errors_and_json_keeps_the_loss(printed):
 
 def test_no_success_is_claimed_while_writes_are_refused(printed):
     assert "promoted:" not in printed(LOST, FULL, refused=(FULL,))
+
+
+def test_new_repository_is_an_error_only_in_json(printed):
+    empty = Finding(code="backup-none", severity=Severity.ERROR, message="no backup can be restored")
+    assert f"warning: {empty.message}" in printed(LOST, empty)
+    assert f"warning: {empty.message}" in printed(empty, FULL)
+    assert '"warning"' not in printed(LOST, empty, as_json=True)

@@ -72,7 +72,7 @@ def move(
         hint = "name a folder for the new cluster: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1"
         raise Refused("no target folder was given", hint=hint)
     if accept_loss:
-        show(started(cluster, request.abandon_successor(cluster, Terminal(yes))))
+        show(started(cluster, request.abandon_successor(cluster, Terminal(yes)), accepted=("commits-lost",)))
     else:
         new, assessment, expected = request.move(cluster, to, nodes, host or (), Terminal(yes))
         show(started(new, assessment, tolerated=expected))

@@ -25,9 +25,11 @@ def before_first_up(project: Project) -> Result:
     return Result(git_clean_warning(project) if is_first else ())
 
 
-def started(cluster: Cluster, assessment: Assessment, *before: Part, tolerated: Iterable[str] = ()) -> Result:
+def started(
+    cluster: Cluster, assessment: Assessment, *before: Part, tolerated: Iterable[str] = (), accepted: Iterable[str] = ()
+) -> Result:
     """The status of a cluster that was started and, unless it has problems, how an application connects."""
-    found = status.result(cluster.project.spec, assessment, tolerated=tolerated)
+    found = status.result(cluster.project.spec, assessment, tolerated=tolerated, accepted=accepted)
     return found._replace(text=chain(before, found.text, () if found.exit_code else connection_lines(cluster)))
 
 

@@ -7,7 +7,7 @@ from itertools import chain
 from haop.cli.output import Result, styled
 from haop.cli.output.cluster import connection_lines, started
 from haop.cli.output.status import result as status_result
-from haop.cli.output.status import status
+from haop.cli.output.status import status, without_errors
 from haop.cluster import Cluster
 from haop.follow.application.readiness import Readiness
 from haop.follow.drill import Proof
@@ -46,6 +46,7 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
     if not (lost and primary) or assessment.refused_writes:
         return usual
     others = replace(assessment, findings=tuple(finding for finding in assessment.findings if finding not in lost))
+    others = without_errors(others, NEW_REPOSITORY_FINDINGS)
     is_silent = any(finding.code == "follower-silent" for finding in assessment.findings)
     is_away = is_silent or plan.way not in {Way.PLANNED, Way.RESUME}
     steps = [

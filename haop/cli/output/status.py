@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -284,10 +284,33 @@ def _node_document(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) 
     }
 
 
-def result(spec: ClusterSpec, assessment: Assessment, *, strict: bool = False, tolerated: Iterable[str] = ()) -> Result:
-    """The status, with the exit code of its health. Findings whose codes are `tolerated` do not make it 3."""
+def result(
+    spec: ClusterSpec,
+    assessment: Assessment,
+    *,
+    strict: bool = False,
+    tolerated: Iterable[str] = (),
+    accepted: Iterable[str] = (),
+) -> Result:
+    """The status, with the exit code of its health. Findings whose codes are `tolerated` do not make it 3.
+
+    Those that the operator has `accepted` do. The text shows neither kind as an error.
+    """
     to_do = strict and any(finding.hint for finding in assessment.findings)
     problems = {finding.code for finding in assessment.findings if finding.severity is not Severity.INFO}
     is_tolerated = bool(tolerated) and problems <= {*tolerated}
     code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 0 if is_tolerated else 3}.get(assessment.health, 4)
-    return Result([status(spec, assessment)], lambda: status_document(spec, assessment), code)
+    return Result(
+        [status(spec, without_errors(assessment, (*tolerated, *accepted)))],
+        lambda: status_document(spec, assessment),
+        code,
+    )
+
+
+def without_errors(assessment: Assessment, expected: Iterable[str]) -> Assessment:
+    """For the text of a command whose success leaves these findings: "error:" would read as its failure."""
+    findings = tuple(
+        replace(each, severity=Severity.WARNING) if each.severity is Severity.ERROR and each.code in expected else each
+        for each in assessment.findings
+    )
+    return replace(assessment, findings=findings)
