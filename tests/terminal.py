@@ -15,8 +15,8 @@ from pathlib import Path
 
 _CODES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 _PROMPT = re.compile(r"(?:[\])]|type\s+\S+): \Z")
-# What may be wider than the screen: a single word, a command, a connection string.
-_WHOLE = re.compile(r" *(?:\S+|[(`]?(?:haop|docker|sudo|host=\S+|[A-Z]{4,} [A-Z]+) (?:(?![;,] [a-z]+ ).)*)")
+# What may be wider than the screen: a single word or key, a command, a connection string.
+_WHOLE = re.compile(r" *(?:(?:\w+ = )?\S+|[(`]?(?:haop|docker|sudo|host=\S+|[A-Z]{4,} [A-Z]+) (?:(?![;,] [a-z]+ ).)*)")
 
 
 @contextmanager

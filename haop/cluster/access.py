@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from haop.cluster import Cluster
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint, only_up
+from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
 from haop.postgres.connection import Unanswered
@@ -55,11 +55,14 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
         )
         return
     if read_only:
+        database, role = f'DATABASE "{spec.database}"', f'ROLE "{spec.owner}"'
+        places = (database, role, f"{role} IN {database}")
+        resets = (f"ALTER {place} RESET default_transaction_read_only" for place in places)
         yield Finding(
             code="application-read-only",
             severity=Severity.ERROR,
             message=f"{spec.owner} cannot write to {spec.database}: default_transaction_read_only is on for it",
-            hint=f"ALTER DATABASE {spec.database} or ALTER ROLE {spec.owner} RESET default_transaction_read_only",
+            hint=superuser_sql("SET default_transaction_read_only = off", *resets),
         )
 
 

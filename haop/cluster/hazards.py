@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint
+from haop.model.hint import Hint, superuser_sql
 from haop.model.service import DiskFacts
 from haop.model.settings import HOT_STANDBY_LIMITS
 
@@ -64,10 +64,15 @@ def of_data_directory(node: str, disk: DiskFacts) -> Iterator[Finding]:
 def setting_hint(spec: ClusterSpec, node: str, server: ServerFacts, name: str) -> str:
     """How to correct a setting, in the place where it was made."""
     if name in server.overridden:
-        return Hint(f"on {node}: ALTER SYSTEM RESET {name}; then haop up", "up")
+        return Hint(f"{reset_command(node, name)}; then haop up", "up")
     if name in spec.parameters:
         return Hint("remove it from [postgres.parameters] in haop.toml, then haop up", "up")
     return Hint(f"set {name} in haop.toml, then haop up", "up")
+
+
+def reset_command(node: str, *names: str) -> str:
+    """The command that undoes ALTER SYSTEM."""
+    return superuser_sql(*(f"ALTER SYSTEM RESET {name}" for name in names), "SELECT pg_reload_conf()", node=node)
 
 
 def _durability(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[Finding]:
@@ -99,7 +104,7 @@ def _replication(spec: ClusterSpec, node: str, server: ServerFacts, primary: Ser
             severity=Severity.ERROR,
             node=node,
             message=f"wal_level is minimal on {node}: no standby can follow it",
-            hint=Hint(f"on {node}: ALTER SYSTEM RESET wal_level; then haop restart {node}", "restart"),
+            hint=Hint(f"{reset_command(node, 'wal_level')}; then haop restart {node}", "restart"),
         )
     for name in sorted(HOT_STANDBY_LIMITS):
         if primary and server.in_recovery and int(server.settings[name]) < int(primary.settings[name]):

@@ -39,6 +39,8 @@ def container(
         outdated=None if wanted_hash is None else config["Labels"].get("com.docker.compose.config-hash") != wanted_hash,
         memory_bytes=int(host["Memory"]),
         common_share=kernel.in_shared_cgroup(found),
+        image_id=found["Image"],
+        digest=containers.digest(found["Image"]),
     )
 
 

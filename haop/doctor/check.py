@@ -40,6 +40,7 @@ class Diagnosis:
     findings: tuple[Finding, ...] = ()
     gaps: tuple[str, ...] = ()
     failed: bool = False  # one of the gaps is an error
+    applies: bool = True
 
     @property
     def title(self) -> str:
@@ -75,6 +76,7 @@ class Check:
             findings=tuple(replace(each, code=self.code) for each in results if isinstance(each, Finding)),
             gaps=tuple(dict.fromkeys(gap.why for gap in gaps)),
             failed=any(gap.failed for gap in gaps),
+            applies=all(gap.applies for gap in gaps),
         )
 
 

@@ -1,8 +1,10 @@
 """The input of the checks. A fact that could not be gathered is a `Gap`, with the reason."""
 
+import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 from haop.backup.repository import Health
@@ -51,6 +53,7 @@ class ProjectFacts:
     git: GitFacts | Gap
     refusal: tuple[str, str] | Gap | None  # why `haop up` would refuse, and the hint
     variables: tuple[Finding, ...] = ()  # values of `.env` that look like a variable
+    folder: Path = Path()  # relative to the current folder
     salvage_bytes: int = 0
     inside: tuple[str, ...] = ()  # what the running cluster needs of the folder
     log_bytes: Mapping[str, int] = field(default_factory=dict)  # of each local node, the size of its current log file
@@ -118,10 +121,16 @@ class Facts:
         findings = () if isinstance(self.assessment, Gap) else self.assessment.findings
         return {code: tuple(f for f in findings if f.code == code) for code in dict.fromkeys(f.code for f in findings)}
 
+    def path(self, name: str) -> str:
+        """A file of the project, for a shell in the current folder. An application's folder may have its own `.env`."""
+        return shlex.quote(str(self.project.folder / name))
+
     def primary_gaps(self) -> Iterator[Gap]:
         """A gap if there is no single primary that answers."""
         if isinstance(self.assessment, Gap):
             yield self.assessment
+        elif self.spec.follows and not self.primary:
+            yield Gap("a follower has no primary", applies=False)
         elif self.assessment.status.refusing_primary:
             yield Gap("the primary is running, but haop cannot query it")
         elif not self.primary:

@@ -37,6 +37,7 @@ def examine(
     except OSError:
         mode = None
     return ProjectFacts(
+        folder=from_here(project.root),
         env_mode=mode,
         exposed=(*_exposed(project, _PRIVATE), *_as_server_user(project, lambda: _exposed(project, _SERVER_FILES))),
         writable=tuple(_writable(project)),
@@ -50,6 +51,14 @@ def examine(
         salvage_bytes=salvage.size(project),
         log_bytes=dict(_as_server_user(project, lambda: _logs(project))),
     )
+
+
+def from_here(folder: Path) -> Path:
+    """Its path relative to the current folder."""
+    try:
+        return Path(os.path.relpath(folder))
+    except OSError:  # the current folder was deleted
+        return folder
 
 
 def passwords(secrets: Secrets) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ from haop.backup import commands as backups
 from haop.backup.repository import Health
 from haop.cluster import Cluster
 from haop.doctor.facts import ALERT, FOLLOWER, ProtectionFacts
+from haop.doctor.gather_project import from_here
 from haop.drills import history
 from haop.drills.measure import Result
 from haop.drills.report import Promoter
@@ -16,7 +17,7 @@ from haop.model.finding import Gap
 from haop.monitoring import stored
 from haop.monitoring.config import service_name
 from haop.monitoring.feature import obstacle
-from haop.project import Project, relation
+from haop.project import CONFIG, ENV, Project, relation
 from haop.project.relation import Relation
 
 
@@ -53,8 +54,9 @@ def _backups(cluster: Cluster) -> Health | Gap:
 
 def _notifier(cluster: Cluster) -> tuple[str, str] | None:
     project = cluster.project
+    config, env = (from_here(project.root) / name for name in (CONFIG, ENV))
     if not (project.spec.notify or service_name(project.spec)):
-        return "no messages are set up", f"add [notify] to haop.toml and {NOTIFY_URLS} to .env, then: haop up"
+        return "no messages are set up", f"add [notify] to {config} and {NOTIFY_URLS}=ADDRESS to {env}, then: haop up"
     try:
         if found := obstacle(cluster) or _guard(project):
             return found
@@ -64,7 +66,7 @@ def _notifier(cluster: Cluster) -> tuple[str, str] | None:
     if not state:
         return f"the notifier does not run with this {NOTIFY_URLS}", "haop up"
     return (
-        None if state["can_alert"] else ("; ".join(state["problems"]), f"correct {NOTIFY_URLS} in .env, then: haop up")
+        None if state["can_alert"] else ("; ".join(state["problems"]), f"correct {NOTIFY_URLS} in {env}, then: haop up")
     )
 
 

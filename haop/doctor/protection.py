@@ -153,7 +153,8 @@ def _boot(facts: Facts) -> Iterator[Obstacle]:
 
 def _backups(facts: Facts) -> Iterator[Obstacle]:
     if Archive.name not in facts.spec.sidecars:
-        yield "there are no backups", "set repository under [backup] in haop.toml, then: haop up"
+        step = f'create a folder, add [backup] with repository = "FOLDER" to {facts.path("haop.toml")}, then: haop up'
+        yield "there are no backups", step
     for name in archives(facts.spec.sidecars):
         yield from _problems_of(facts, name, but=("backup-disk", "backup-anew"))
     if isinstance(health := facts.protection.backups, Gap):
@@ -165,7 +166,7 @@ def _backups(facts: Facts) -> Iterator[Obstacle]:
 def _offsite(facts: Facts) -> Iterator[Obstacle]:
     if Offsite.name not in facts.spec.sidecars:
         table = "[offsite]" if Archive.name in facts.spec.sidecars else "[backup] and [offsite]"
-        yield "all data are on this machine", f"set up {table} in haop.toml, then: haop up"
+        yield "all data are on this machine", f"set up {table} in {facts.path('haop.toml')}, then: haop up"
     yield from _backups(facts)
     yield from _problems_of(facts, Offsite.name)
     if not isinstance(health := facts.protection.backups, Gap) and (

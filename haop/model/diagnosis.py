@@ -51,6 +51,7 @@ class ServerFacts:
     databases: Mapping[str, str] = field(default_factory=dict)  # name to owner
     # Role to the privilege that gives it access to the files of the server.
     privileges: Mapping[str, str] = field(default_factory=dict)
+    bootstrap_role: str = "postgres"  # the superuser that initdb has created
     search_path: str | None = None  # set on the application's database
     definers: tuple[str, ...] = ()  # SECURITY DEFINER functions of a superuser without a search_path
     closed: str | None = None  # why the application's database could not be examined
@@ -89,6 +90,8 @@ class ContainerFacts:
     outdated: bool | None  # created from another stack/compose.yaml; None: unknown
     memory_bytes: int  # the limit; 0: none
     common_share: bool  # it is known to have one CPU share together with all other containers
+    image_id: str = ""
+    digest: str = ""  # of its image in a registry; the ID if it came from none
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

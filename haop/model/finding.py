@@ -33,6 +33,7 @@ class Gap:
     why: str
     failed: bool = False  # the attempt ended in an error; else there is nothing to examine, as on a stopped node
     is_password_rejected: bool = False
+    applies: bool = True  # False: the check is not for this kind of cluster
 
 
 def not_examined(part: str, why: str) -> Finding:

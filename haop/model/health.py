@@ -1,9 +1,10 @@
 """Findings about an observed cluster and its containers, compared with `haop.toml`. Pure."""
 
-from collections.abc import Iterator, Mapping
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 
-from haop.model.config.spec import ClusterSpec, Durability, NodeSpec
+from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.server import Role, Server, version
@@ -186,8 +187,30 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             code="checksums-off",
             severity=severity,
             message=f"no data checksums on {', '.join(without)}",
-            hint=Hint("haop down; pg_checksums --enable on every node's data directory; haop up", "up"),
+            hint=_checksums_hint(spec, without),
         )
+
+
+def _checksums_hint(spec: ClusterSpec, nodes: Sequence[str]) -> str:
+    """With semicolons: the shell accepts a line break after each, and the cluster starts even if a step fails."""
+    steps = "; ".join(_enable_checksums(spec, spec.node(name)) for name in nodes)
+    # An incremental backup would take the unchanged pages, without checksums, from an earlier one.
+    backup = "; haop backup --full" if "backup" in spec.sidecars else ""
+    return Hint(f"to enable them, with an outage: haop down; {steps}; haop up{backup}", "up")
+
+
+def _enable_checksums(spec: ClusterSpec, node: NodeSpec) -> str:
+    if not spec.deployment.in_containers:
+        return f"pg_checksums --enable .haop/local/{node.name}/data"
+    docker = ["docker"]
+    for host in spec.hosts.machines:
+        if host.name == node.host:
+            docker += ["-H", host.docker]
+    volume = spec.application.volumes.get(node.name, f"{spec.name}_{node.name}")
+    data = "/v" + spec.layout.data.removeprefix(spec.layout.mount)
+    return shlex.join(
+        [*docker, "run", "--rm", "-v", f"{volume}:/v", node_image(spec), "pg_checksums", "--enable", data]
+    )
 
 
 def _removal_hint(spec: ClusterSpec) -> str:

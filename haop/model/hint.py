@@ -3,6 +3,7 @@
 Any other hint is a plain string.
 """
 
+import shlex
 from collections.abc import Iterable
 from typing import Literal, Self, TypeAlias
 
@@ -46,6 +47,25 @@ def only_up(purpose: str | None = None) -> str:
     ('haop up', 'start it: haop up')
     """
     return OnlyUp(f"{purpose}: haop up" if purpose else "haop up", "up")
+
+
+def superuser_sql(*statements: str, node: str | None = None, database: str | None = None) -> str:
+    """The shell command for these statements; by default on the primary, in the application's database.
+
+    >>> print(superuser_sql("ANALYZE", "SELECT 'a'", node="db2", database="my shop"))
+    haop psql --superuser db2 -d 'my shop' -c "ANALYZE" -c "SELECT 'a'"
+    >>> print(superuser_sql('ANALYZE "$A"'))
+    haop psql --superuser -c 'ANALYZE "$A"'
+    """
+    words = ["haop psql --superuser"]
+    if node:
+        words.append(node)
+    if database:
+        words += ["-d", shlex.quote(database)]
+    for statement in statements:
+        is_expanded = any(character in statement for character in '"$`!\\')
+        words += ["-c", shlex.quote(statement) if is_expanded else f'"{statement}"']
+    return " ".join(words)
 
 
 def commands_of(hint: str | None) -> frozenset[Command]:

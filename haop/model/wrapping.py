@@ -68,7 +68,7 @@ def pieces(line: str, width: int, *, hang: int = 2) -> list[Piece]:
 
 
 def unbreakable(line: str) -> Iterator[tuple[int, int]]:
-    """The start and the end of each word, command, connection string, and number with its unit.
+    """The start and the end of each word, command, connection string, `key = value`, and number with its unit.
 
     >>> line = "wait 5 s, or run haop psql -c 'TABLE a, b' there"
     >>> [line[start:end] for start, end in unbreakable(line)]
@@ -81,7 +81,8 @@ def unbreakable(line: str) -> Iterator[tuple[int, int]]:
         if match.start() >= kept_until:
             is_command = is_command and is_next and _continues(previous, word, is_sql=is_sql)
             if not is_command:
-                if not (is_next and previous[-1:].isdigit() and _UNIT.fullmatch(word)):
+                is_unit = previous[-1:].isdigit() and _UNIT.fullmatch(word)
+                if not (is_next and (is_unit or "=" in {previous, word})):
                     yield from [(start, end)] if previous else []
                     start = match.start()
                 name = word.lstrip("(`'\"")
@@ -106,7 +107,7 @@ def columns(text: str) -> int:
 
 def _continues(previous: str, word: str, *, is_sql: bool) -> bool:
     """Whether a word belongs to the same command as the word before it."""
-    is_prose = previous != "=" and bool(_PROSE.fullmatch(word.rstrip(".,;:)")))
+    is_prose = previous not in {"=", "-d"} and bool(_PROSE.fullmatch(word.rstrip(".,;:)")))
     if is_sql:
         if previous.endswith(";"):
             return bool(_SQL_VERB.fullmatch(word))

@@ -1,13 +1,16 @@
 """What a promotion would leave behind, as findings. Pure."""
 
+import re
 from collections.abc import Iterator, Sequence
 
 from haop.model.config.spec import ClusterSpec, Durability, slot_of
 from haop.model.finding import Finding, Severity, not_examined
-from haop.model.hint import Hint
+from haop.model.hint import Hint, superuser_sql
 from haop.unreplicated.survey import Own, Survey
 
 _MOST_NAMES = 10
+_IDENTIFIER = r'(?:\w+|"(?:[^"]|"")+")'
+_RELATION = re.compile(rf"(.+?)\.({_IDENTIFIER}\.{_IDENTIFIER})")  # only the name of the database is not quoted
 
 
 def for_switchover(spec: ClusterSpec, found: Survey) -> Iterator[Finding]:
@@ -38,7 +41,7 @@ def for_doctor(spec: ClusterSpec, found: Survey) -> Iterator[Finding]:
             code="statistics-missing",
             severity=Severity.INFO,
             message=f"autovacuum does not know what changed before the last promotion in: {_listed(names)}",
-            hint="run ANALYZE in their database",
+            hint=_commands("ANALYZE {}", names),
         )
 
 
@@ -49,14 +52,14 @@ def _of_any_promotion(found: Survey) -> Iterator[Finding]:
             code="unlogged-table",
             severity=Severity.WARNING,
             message=f"unlogged tables are empty on a new primary: {_listed(names)}",
-            hint="if their rows are needed: ALTER TABLE ... SET LOGGED",
+            hint="if their rows are needed: " + _commands("ALTER TABLE {} SET LOGGED", names),
         )
     if names := objects.get("unlogged sequence"):
         yield Finding(
             code="unlogged-sequence",
             severity=Severity.WARNING,
             message=f"unlogged sequences repeat their values on a new primary: {_listed(names)}",
-            hint="ALTER SEQUENCE ... SET LOGGED",
+            hint=_commands("ALTER SEQUENCE {} SET LOGGED", names),
         )
     for standby in found.standbys:
         yield from _files(found, standby)
@@ -137,6 +140,18 @@ def _settings(primary: Own, standby: Own) -> Iterator[Finding]:
             message=f"ALTER SYSTEM is not replicated; {primary.node} and {standby.node} differ in: {_listed(names)}",
             hint=Hint("set them under [postgres.parameters] in haop.toml; ALTER SYSTEM RESET them; then haop up", "up"),
         )
+
+
+def _commands(statement: str, relations: Sequence[str]) -> str:
+    """The commands that run the statement for each of the listed relations, in its database.
+
+    >>> print(_commands("ANALYZE {}", ["my.shop.public.a", 'my.shop.public."B.c"']))
+    haop psql --superuser -d my.shop -c "ANALYZE public.a" -c 'ANALYZE public."B.c"'
+    """
+    statements: dict[str, list[str]] = {}
+    for found in filter(None, map(_RELATION.fullmatch, relations[:_MOST_NAMES])):
+        statements.setdefault(found[1], []).append(statement.format(found[2]))
+    return "; ".join(superuser_sql(*each, database=name) for name, each in statements.items())
 
 
 def _listed(names: Sequence[str]) -> str:

@@ -140,6 +140,7 @@ def on_screen(*what: RenderableType, **how: object) -> str:
         "ALTER SUBSCRIPTION ... SET (synchronous_commit = on)",
         "ALTER FUNCTION f SET search_path = pg_catalog, pg_temp",
         "host=127.0.0.1,127.0.0.1 port=5432,5433 sslrootcert='/my shop/ca.crt'",
+        'image = "postgres:17.2"',
         "standby-not-streaming",
         "363 MB",
         LONG_PATH,

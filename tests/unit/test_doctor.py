@@ -695,3 +695,20 @@ def test_unreachable_node_leaves_its_checks_unexamined() -> None:
     gaps = {diagnosis.code: diagnosis.gaps for diagnosis in judge(facts).diagnoses}
     assert gaps["two-primaries"] == gaps["tls-off"] == gaps["lagging"] == ("db2: no answer within 2 s",)
     assert gaps["slot-missing"] == ()
+
+
+def test_follower_lists_the_checks_of_a_primary_only_in_json() -> None:
+    facts = healthy_facts("local")
+    assessment = Assessment(cluster(standby("db1")), (), Health.HEALTHY, {})
+    examination = judge(replace(facts, spec=facts.spec.as_follower(), assessment=assessment))
+    console = Console(width=160)
+    with console.capture() as captured:
+        console.print(doctor.report(examination))
+    assert captured.get().endswith(" checks passed\n")
+    checks = {check["code"]: check["not_examined"] for check in doctor.document(examination, ())["checks"]}
+    assert checks["role-missing"] == ["a follower has no primary"]
+
+
+def test_fix_names_the_file_from_the_current_folder() -> None:
+    (finding,) = examined("env-readable", project(env_mode=0o644, folder=Path("my shop-ha"))).findings
+    assert finding.hint == "chmod 600 'my shop-ha/.env'"

@@ -141,9 +141,13 @@ def _finding(finding: Finding, why: str | None, width: int) -> Text:
     return text
 
 
+def _incomplete(examination: Examination) -> list[Diagnosis]:
+    return [each for each in examination.diagnoses if each.gaps and each.applies]
+
+
 def _gaps(examination: Examination) -> Iterator[RenderableType]:
     reasons: dict[str, list[str]] = defaultdict(list)
-    for diagnosis in examination.diagnoses:
+    for diagnosis in _incomplete(examination):
         for gap in diagnosis.gaps:
             reasons[gap].append(diagnosis.code)
     for reason, codes in reasons.items():
@@ -153,8 +157,8 @@ def _gaps(examination: Examination) -> Iterator[RenderableType]:
 
 def _summary(examination: Examination) -> Text:
     errors, warnings = examination.count(Severity.ERROR), examination.count(Severity.WARNING)
-    skipped = examination.ended(CheckOutcome.NOT_EXAMINED)
-    gaps = any(diagnosis.gaps for diagnosis in examination.diagnoses)
+    skipped = [each for each in examination.ended(CheckOutcome.NOT_EXAMINED) if each.applies]
+    gaps = _incomplete(examination)
     incomplete = f"; {len(skipped)} not examined:" if skipped else "; some checks are incomplete:"
     style = "bold red" if errors else "bold yellow" if warnings or skipped else "bold green"
     return Text.assemble(

@@ -10,7 +10,7 @@ from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.config.spec import slot_of
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap
-from haop.model.hint import Hint, only_up
+from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.server import Slot
 from haop.postgres import roles
 from haop.project import Secrets
@@ -96,7 +96,7 @@ def database_missing(facts: Facts) -> Results:
         if name not in primary.databases:
             yield error(f"there is no database {name}", hint=only_up("create it"))
         elif primary.databases[name] != owner and "superuser" not in primary.privileges.get(owner, ""):
-            hint = f"ALTER DATABASE {name} OWNER TO {owner}, or correct its owner in haop.toml"
+            hint = "correct its owner in haop.toml, or: " + superuser_sql(f'ALTER DATABASE "{name}" OWNER TO "{owner}"')
             yield warning(f"the database {name} belongs to {primary.databases[name]}, not to {owner}", hint=hint)
 
 
@@ -127,8 +127,9 @@ def slot_unknown(facts: Facts) -> Results:
     yield from facts.primary_gaps()
     yield from facts.server_gaps
     for node, slot in unknown_slots(facts):
-        hint = f"drop it: haop doctor --fix (asks first), or SELECT pg_drop_replication_slot('{slot.name}') on {node}"
-        manual = f"find out who uses it, then SELECT pg_drop_replication_slot('{slot.name}') on {node}"
+        drop = superuser_sql(f"SELECT pg_drop_replication_slot('{slot.name}')", node=node)
+        hint = f"drop it: haop doctor --fix (asks first), or: {drop}"
+        manual = f"find out who uses it, then: {drop}"
         yield warning(
             f"the inactive slot {slot.name} on {node} belongs to no node in haop.toml; "
             f"it retains {slot.retained_bytes // _MB} MB of WAL",

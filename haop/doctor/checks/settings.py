@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from haop.cluster.hazards import setting_hint
+from haop.cluster.hazards import reset_command, setting_hint
 from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
 from haop.model.hint import Hint
@@ -46,9 +46,7 @@ def overridden(facts: Facts) -> Results:
             yield warning(
                 f"ALTER SYSTEM has set {', '.join(names)} on {node}, which overrides haop.toml",
                 node=node,
-                hint=Hint(
-                    f"set it under [postgres.parameters]; on {node}: ALTER SYSTEM RESET {names[0]}; then haop up", "up"
-                ),
+                hint=Hint(f"set it under [postgres.parameters]; {reset_command(node, *names)}; then haop up", "up"),
             )
 
 

@@ -8,6 +8,7 @@ from haop.cluster import orphans
 from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
 from haop.model.config.spec import Durability, node_image
+from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import Gap
 from haop.model.hint import Hint
 from haop.operations import salvage
@@ -35,7 +36,7 @@ def env_readable(facts: Facts) -> Results:
     if mode is None:
         yield Gap("there is no .env")
     elif mode & 0o077:
-        yield error(f".env is readable by other users (mode {mode:o})", hint="chmod 600 .env")
+        yield error(f".env is readable by other users (mode {mode:o})", hint=f"chmod 600 {facts.path('.env')}")
 
 
 @_check("env-variable")
@@ -50,7 +51,10 @@ def env_variable(facts: Facts) -> Results:
 def secrets_readable(facts: Facts) -> Results:
     """Keys and passwords in `.haop` that other users can read."""
     for path, mode in facts.project.exposed:
-        yield error(f"{path} is accessible to other users (mode {mode:o})", hint=f"chmod {owner_only(mode):o} {path}")
+        yield error(
+            f"{path} is accessible to other users (mode {mode:o})",
+            hint=f"chmod {owner_only(mode):o} {facts.path(path)}",
+        )
 
 
 def owner_only(mode: int) -> int:
@@ -83,7 +87,7 @@ def env_tracked(facts: Facts) -> Results:
     for path in facts.project.git.tracked:
         yield error(
             f"{path} is tracked by git",
-            hint=f"git rm --cached {path}; then change the passwords: they stay in the history",
+            hint=f"git rm --cached {facts.path(path)}; then change the passwords: they stay in the history",
         )
 
 
@@ -94,7 +98,7 @@ def not_ignored(facts: Facts) -> Results:
         yield facts.project.git
         return
     for path in facts.project.git.unignored:
-        yield warning(f"git does not ignore {path}", hint="add .env and .haop/ to .gitignore")
+        yield warning(f"git does not ignore {path}", hint=f"add .env and .haop/ to {facts.path('.gitignore')}")
 
 
 @_check("stack-edited")
@@ -160,11 +164,26 @@ def image_floating(facts: Facts) -> Results:
         tag = name.rpartition("/")[2].partition(":")[2]
         if at:
             continue
-        hint = "name a minor version or a digest in haop.toml; haop status shows the digest"
+        hint = _pin_hint(facts, service, image)
         if tag in {"", "latest"}:
             yield warning(f"the image of {service} is {image}: the next pull may bring any version", hint=hint)
         elif tag.isdigit():
             yield info(f"the image of {service} is {image}: the next pull may bring another build", hint=hint)
+
+
+def _pin_hint(facts: Facts, service: str, image: str) -> str:
+    """Name the build that runs: the tag of a minor version may have another C library."""
+    is_sidecar = service in facts.spec.sidecars
+    container = facts.containers.get(service if is_sidecar else facts.spec.nodes[0].name)
+    where = f"under [{service if is_sidecar else 'compose'}] in {facts.path('haop.toml')}"
+    if not isinstance(container, ContainerFacts):
+        return f"name a minor version or a digest {where}"
+    first, pinned = "", f"{image}@{container.digest}"
+    if container.digest == container.image_id:  # no registry may know it by this digest
+        short = container.image_id.removeprefix("sha256:")[:12]
+        pinned = f"{image}-{short}" if ":" in image.rpartition("/")[2] else f"{image}:build-{short}"
+        first = f"docker tag {short} {pinned}; then "
+    return Hint(f'{first}set image = "{pinned}" {where}, then: haop up --yes', "up")
 
 
 @_check("single-host", runtime="compose")

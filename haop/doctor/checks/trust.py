@@ -1,16 +1,29 @@
 """Checks of excessive rights, on the project's folder and in the database; and of certificates."""
 
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import replace
+from pathlib import Path
 
+from haop.agent import maintenance
 from haop.cluster import limits
 from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
+from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap, Severity
+from haop.model.hint import Hint, superuser_sql
+from haop.model.settings import SUPERUSER
 from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
 
+ORDINARY_ROLE = Path(__file__).parents[1] / "sql" / "ordinary_role.sql"
+_NEW_ROLE = "application"
+_MEMBER = "a member of "
+# Connections to a published port have the state DNAT, so the application's own ports stay open.
+_DROP_DIRECT = (
+    "sudo iptables -I DOCKER-USER ! -i br-+ -o br-+ -m conntrack ! --ctstate DNAT,ESTABLISHED,RELATED -j DROP"
+)
 _SAFE_POOLER = (1, 26, 1)
 _PATCHED_POOLERS = {"12": 2}  # the release of Debian, and the first of its updates that has the fix
 
@@ -19,7 +32,7 @@ _PATCHED_POOLERS = {"12": 2}  # the release of Debian, and the first of its upda
 def folder_writable(facts: Facts) -> Results:
     """Files that decide what haop runs and that other users can write."""
     for path, mode in facts.project.writable:
-        yield warning(f"{path} is writable by other users (mode {mode:o})", hint=f"chmod go-w {path}")
+        yield warning(f"{path} is writable by other users (mode {mode:o})", hint=f"chmod go-w {facts.path(path)}")
 
 
 @checking(Group.PROJECT, code="link-among-data", runtime="local")
@@ -41,9 +54,37 @@ def application_superuser(facts: Facts) -> Results:
     ):
         yield warning(
             f"the application's role {facts.spec.owner} is {power}",
-            hint=f"haop psql --superuser, then ALTER ROLE {facts.spec.owner} NOSUPERUSER NOREPLICATION, or REVOKE; if "
-            "that is refused, give the application another role",
+            hint=_fewer_rights(facts, primary, power),
         )
+
+
+def _fewer_rights(facts: Facts, primary: ServerFacts, power: str) -> str:
+    owner = facts.spec.owner
+    if power.startswith(_MEMBER):
+        groups = ", ".join(_identifier(name) for name in power.removeprefix(_MEMBER).split(", "))
+        return superuser_sql(f'REVOKE {groups} FROM "{owner}"')
+    condition = f"unless {owner} must create roles or extensions, or dump all databases"
+    if owner != primary.bootstrap_role:
+        return f"{condition}: " + superuser_sql(f'ALTER ROLE "{owner}" NOSUPERUSER NOREPLICATION')
+    if owner != SUPERUSER:
+        return f"{condition}, replace it, which ends its sessions once: {_ordinary_role(facts, primary, owner)}"
+    # The nodes need postgres under its name.
+    return Hint(
+        f"create the role {_NEW_ROLE} with the same password: {_ordinary_role(facts, primary, _NEW_ROLE)}; "
+        f'then let the application log in as {_NEW_ROLE}; in {facts.path("haop.toml")} set owner = "{_NEW_ROLE}", '
+        f"and in {facts.path('.env')} a new POSTGRES_PASSWORD; then: haop up --yes",
+        "up",
+    )
+
+
+def _ordinary_role(facts: Facts, primary: ServerFacts, role: str) -> str:
+    """The commands that give `role` each database of the bootstrap superuser."""
+    owned = {name for name, owner in primary.databases.items() if owner == primary.bootstrap_role}
+    others = owned - {facts.spec.database, "postgres", "template0", "template1", maintenance.DATABASE}
+    return " && ".join(
+        shlex.join(["haop", "psql", "--superuser", "-d", name, "-v", f"role={role}", "-f", str(ORDINARY_ROLE)])
+        for name in (facts.spec.database, *sorted(others))
+    )
 
 
 @checking(Group.SERVERS, code="search-path-set")
@@ -53,11 +94,16 @@ def search_path_set(facts: Facts) -> Results:
     if (primary := facts.primary and facts.reachable_servers.get(facts.primary.name)) and (path := primary.search_path):
         schemas = [part.strip().strip('"') for part in path.split(",")]
         is_shadowing = "pg_catalog" in schemas[1:]
+        # The database's owner has chosen this text, and a superuser will run the statement.
+        listed = ", ".join(_identifier(name) for name in schemas if name) or "''"
         risk = ": functions there come before PostgreSQL's own" if is_shadowing else ""
         yield (warning if is_shadowing else info)(
             f"the database {facts.spec.database} sets search_path to {path}{risk}",
-            hint=f"set it for the role that needs it: ALTER ROLE {facts.spec.owner} SET search_path = ...; "
-            f"ALTER DATABASE {facts.spec.database} RESET search_path",
+            hint="set it for the role that needs it: "
+            + superuser_sql(
+                f'ALTER ROLE "{facts.spec.owner}" IN DATABASE "{facts.spec.database}" SET search_path = {listed}',
+                f'ALTER DATABASE "{facts.spec.database}" RESET search_path',
+            ),
         )
 
 
@@ -69,7 +115,8 @@ def definer_open(facts: Facts) -> Results:
         for function in primary.definers:
             yield warning(
                 f"{function} runs as a superuser with its caller's search_path: the caller can become superuser",
-                hint=f"ALTER FUNCTION {function} SET search_path = pg_catalog, pg_temp; or give it to another owner",
+                hint="if it names each table with its schema: "
+                + superuser_sql(f"ALTER FUNCTION {function} SET search_path = pg_catalog, pg_temp"),
             )
 
 
@@ -81,8 +128,12 @@ def docker_exposes_containers(facts: Facts) -> Results:
     elif facts.machine.system == "linux" and facts.machine.engine < 28:
         yield info(
             f"Docker {facts.machine.engine} lets machines on the same network reach the containers' published ports",
-            hint="upgrade to Docker 28, or: iptables -I DOCKER-USER -i eth0 -m conntrack --ctstate NEW -j DROP",
+            hint=f"upgrade to Docker 28; until then, after each boot: {_DROP_DIRECT}",
         )
+
+
+def _identifier(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
 
 
 def _database_gaps(facts: Facts) -> Iterator[Gap]:

@@ -23,6 +23,7 @@ SELECT
                 'pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'))
             AND pg_has_role(pg_roles.oid, granted.oid, 'MEMBER')) END AS privilege) AS role_privilege
         WHERE rolcanlogin AND privilege IS NOT NULL) AS privileges,
+    pg_get_userbyid(10) AS bootstrap_role,
     (SELECT jsonb_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database) AS databases,
     (SELECT coalesce(array_agg(datname::text ORDER BY datname), '{}') FROM pg_database
         WHERE datctype IN ('C', 'POSIX') AND pg_encoding_to_char(encoding) <> 'SQL_ASCII' AND NOT datistemplate) AS ascii_ctype,
