@@ -3,6 +3,7 @@
 import os
 import re
 import shlex
+import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -75,6 +76,7 @@ class Compose:
         self._argv = ("docker", "compose", "--env-file", str(env), "--file", str(file), "--progress", "plain")
         self._files = file, env
         self._hashed: tuple[list[bytes], dict[str, str]] | None = None  # the files, and their services' hashes
+        self._hashing = threading.Lock()
 
     def run(self, *arguments: str, report: Callable[[str], None]) -> None:
         """Run a Compose command; `report` receives each line of its progress.
@@ -101,6 +103,10 @@ class Compose:
 
     def hashes(self) -> dict[str, str]:
         """The hash of each service's configuration, as in the labels of Compose's containers."""
+        with self._hashing:  # a second thread gets the answer of the first
+            return self._hashes()
+
+    def _hashes(self) -> dict[str, str]:
         contents = []
         with suppress(OSError):  # Compose reports it
             contents = [file.read_bytes() for file in self._files]

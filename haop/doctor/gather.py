@@ -22,7 +22,7 @@ from haop.operations import status
 from haop.pooler import feature as pooler
 from haop.postgres import binaries, examine
 from haop.postgres.connection import REJECTED
-from haop.project import Project, applied
+from haop.project import Project
 from haop.runtimes.local import preflight
 from haop.system.waiting import in_background
 from haop.unreplicated.findings import for_doctor
@@ -116,9 +116,9 @@ def _without_cluster(project: Project, gap: Gap) -> Facts:
 def _observed_nodes(cluster: Cluster, observed: ClusterStatus) -> _Nodes:
     servers = _in_parallel(observed.nodes, partial(_server, cluster))
     stale_primaries = {node.name: _has_primary_data(cluster, node) for node in observed.nodes if _is_stopped(node)}
+    stale = _stale(cluster) if observed.primary else {}
     in_containers = cluster.project.spec.deployment.in_containers
     disks, containers = _examine_containers(cluster) if in_containers else (_local_disks(cluster), {})
-    stale = _stale(cluster) if observed.primary else {}
     return _Nodes(servers, stale_primaries, disks, containers, _unreplicated(cluster, observed), stale)
 
 
@@ -305,9 +305,10 @@ def _disk(cluster: Cluster, node: str, container: ContainerFacts | Gap) -> DiskF
 
 def _hashes(cluster: Cluster) -> Mapping[str, str]:
     """The configuration hash of each service in stack/; empty if Compose cannot read it."""
-    from haop.docker.compose import Compose  # noqa: PLC0415 - see above
+    from haop.runtimes.compose.runtime import ComposeRuntime  # noqa: PLC0415 - see above
 
+    assert isinstance(cluster.runtime, ComposeRuntime)
     try:
-        return Compose(cluster.project.stack / "compose.yaml", applied.env_path(cluster.project)).hashes()
+        return cluster.runtime.stack.compose.hashes()
     except HaopError:
         return {}

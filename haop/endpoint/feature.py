@@ -22,6 +22,7 @@ from haop.model.hint import Hint
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
 from haop.runtimes.local.processes import port_holder
+from haop.system.alongside import alongside
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -69,8 +70,8 @@ class EndpointFeature(Feature):
         """Wait until the endpoint leads to the primary, also on an older timeline after a reinstatement."""
         if not (endpoints := running.find(cluster)):
             return
-        _accept_older_timeline(cluster)
-        with suppress(DeadlineExceeded):  # then `haop status` says why
+        # After the deadline `haop status` says why.
+        with alongside(lambda: _accept_older_timeline(cluster)), suppress(DeadlineExceeded):
             wait_until(
                 lambda: not any(running.on_each(endpoints, findings.problem)),
                 deadline=_READY_SECONDS,

@@ -106,6 +106,8 @@ def _up(
     moves = rearrangement.plan if rearrangement else ()
     orphan_names = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
     removals = orphans.removal_plan(cluster, orphan_names) if prune else ()
+    if moves or removals:
+        cluster.accounts.sessions.close_idle()  # the answer may take long
     if (moves or removals) and not consent((*moves, *removals)):
         keep = Hint("; to keep these nodes: haop up without --prune", "up") if removals else ""
         raise Refused("not confirmed", hint=Hint(f"to confirm: --yes{keep}", includes=[keep]))

@@ -289,10 +289,13 @@ def _environment(*, escaping: bool = False) -> "Environment":
     """Finds a template by its path, or by its name alone in any feature's folder: `node.sh.j2` renders `node.sh`."""
     from jinja2 import Environment, FileSystemLoader, StrictUndefined  # noqa: PLC0415 - `haop status` may load this module
 
+    from haop.project.template_cache import TemplateCache  # noqa: PLC0415 - the same
+
     templates = shipped("templates")
     environment = Environment(
         loader=FileSystemLoader([templates, *sorted(path for path in templates.iterdir() if path.is_dir())]),
         undefined=StrictUndefined,
+        bytecode_cache=None if escaping else TemplateCache(),  # it does not tell the two apart
         keep_trailing_newline=True,
         autoescape=escaping,  # noqa: S701 - off for shell, TOML and PostgreSQL settings
     )

@@ -1,4 +1,4 @@
-"""What status, a switchover and a failover cost: logins, started programs, requests to Docker, imports.
+"""What status, doctor, an idle up, a switchover and a failover cost: logins, programs, requests to Docker, imports.
 
 The limits are a little above today's counts. Raise one only if its command is worth being slower for the reason.
 """
@@ -44,6 +44,29 @@ def test_status(shop: Cluster) -> None:
     assert found.programs == []
     assert len(found.docker_requests) <= DOCKER_REQUESTS["status"]
     assert not {*NEVER_NEEDED, "cryptography", "haop.cli.commands.roles"} & {*found.modules}
+
+
+@pytest.mark.runtimes("compose")
+@pytest.mark.parametrize(("command", "logins"), [("up", 12), ("doctor", 15)])
+def test_command_with_nothing_to_do(shop: Cluster, command: str, logins: int) -> None:
+    reloading = 1.1  # a file counts as changed until a reload in a later second
+    SYSTEM_CLOCK.sleep(reloading)
+    up(shop, support.Quiet())
+    found = costs.of(shop.project.root, command)
+    assert len(found.logins) <= logins
+    assert len([each for each in found.programs if each.startswith("docker")]) <= 2, "Compose's version and hashes"
+    assert [each for each in found.docker_requests if "/containers/create" in each] == []
+
+
+def test_borrowed_session_returns_with_its_former_settings(shop: Cluster) -> None:
+    name, sessions = support.primary_of(shop), shop.accounts.sessions
+    state = "SELECT pg_backend_pid(), current_setting('synchronous_commit'), current_setting('search_path')"
+    with sessions.reusing():
+        with sessions.borrowed(shop.runtime.endpoint(name), shop.accounts.admin) as session:
+            before = session.execute(state).fetchone()
+            session.execute("SET synchronous_commit = off; SET search_path = public")
+        with shop.connected(name) as session:
+            assert session.execute(state).fetchone() == before
 
 
 @pytest.mark.runtimes("compose")

@@ -49,6 +49,7 @@ from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
 from haop.runtimes.names import is_node
+from haop.system.alongside import alongside
 from haop.system.tolerance import tolerated
 
 _HOST, _PORT = "127.0.0.1", 5432
@@ -196,7 +197,8 @@ class ComposeRuntime(Runtime):
         """Refuse an unusable Docker, and names, volumes or ports that are in use."""
         from haop.runtimes.compose import preflight  # noqa: PLC0415 - only needed before a start
 
-        preflight.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
+        with alongside(self.stack.prepare_hashes):
+            preflight.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
 
     def check_image(self) -> None:
         """Also refuses a version that the running containers were not created for."""

@@ -3,7 +3,7 @@
 import json
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path, PurePosixPath
@@ -346,6 +346,12 @@ class Stack:
     @cached_property
     def compose(self) -> Compose:
         return Compose(self.project.stack / "compose.yaml", applied.env_path(self.project))
+
+    def prepare_hashes(self) -> None:
+        """Ask Compose early. Its answer counts only while its files stay the same, as they mostly do."""
+        with suppress(HaopError, OSError):  # the next call reports it
+            if bundle.is_written(self.project) and not self.project.edits:
+                self.compose.hashes()
 
     def is_running(self, name: str) -> bool:
         """Whether the container is running, not paused and not waiting for a restart."""

@@ -1,0 +1,80 @@
+"""The shortcuts that spare a command compilation and compression give the same results."""
+
+import io
+import sys
+import zipfile
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from jinja2 import DictLoader, Environment
+
+from haop.project.template_cache import TemplateCache
+from haop.system import package
+from haop.system.programs import run
+
+DATACLASSES = """
+import dataclasses, sys
+from haop.cli import lazy_methods
+
+lazy_methods.install()
+compiled = []
+sys.addaudithook(lambda event, arguments: event == "compile" and compiled.append(event))
+
+@dataclasses.dataclass(frozen=True, slots=True, order=True)
+class Login:
+    "With a secret."
+    user: str
+    password: str = dataclasses.field(default="secret", repr=False)
+
+class Admin(Login):
+    pass
+
+print(len(compiled))
+print(Admin("a"), dataclasses.replace(Login("a"), user="b"), Login("a") < Login("b"), len({Login("a"), Login("a")}))
+try:
+    Login("a").user = "b"
+except dataclasses.FrozenInstanceError:
+    print(vars(Login)["__setattr__"].__qualname__)
+"""
+
+
+def test_dataclass_compiles_its_methods_at_their_first_use() -> None:
+    compilations, *lines = run((sys.executable, "-P", "-c", DATACLASSES)).stdout.splitlines()
+    assert int(compilations) <= 1, "Python 3.13 compiles all at once"
+    assert lines == ["Admin(user='a') Login(user='b') True 1", "Login.__setattr__"]
+
+
+def test_modules_for_the_status_of_an_adopted_cluster_need_no_templates_or_keys() -> None:
+    script = "import sys, haop.adoption.findings, haop.backup.commands; print(*sys.modules)"
+    assert not {"jinja2", "cryptography"} & {*run((sys.executable, "-P", "-c", script)).stdout.split()}
+
+
+def rendered(folder: Path, text: str) -> tuple[str, int]:
+    """The result, and the number of compilations."""
+    environment = Environment(loader=DictLoader({"a": text}), bytecode_cache=TemplateCache(folder), autoescape=True)
+    vars(environment)["compile"] = compiling = Mock(wraps=environment.compile)
+    return environment.get_template("a").render(name="db"), compiling.call_count
+
+
+def test_template_is_compiled_again_only_after_a_change_or_damage(tmp_path: Path) -> None:
+    assert rendered(tmp_path, "{{ name }}1") == ("db1", 1)
+    assert rendered(tmp_path, "{{ name }}1") == ("db1", 0)
+    assert rendered(tmp_path, "{{ name }}2") == ("db2", 1)
+    (file,) = tmp_path.iterdir()
+    file.write_bytes(file.read_bytes()[:30])
+    assert rendered(tmp_path, "{{ name }}2") == ("db2", 1)
+    assert rendered(tmp_path / "missing", "{{ name }}2") == ("db2", 1)
+
+
+def test_archive_is_made_again_only_after_a_change_or_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = tmp_path / package.ARCHIVE
+    content = package.archive_for(path)
+    assert "haop/errors.py" in zipfile.ZipFile(io.BytesIO(content)).namelist()
+    monkeypatch.setattr(package, "archive", lambda: b"new")
+    path.write_bytes(b"x" + content[1:])
+    assert package.archive_for(path) == b"new"
+    path.write_bytes(content)
+    assert package.archive_for(path) == content
+    monkeypatch.setattr(package, "digest", lambda: "of other code")
+    assert package.archive_for(path) == b"new"
