@@ -89,7 +89,7 @@ def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
     )
     operator.remark("then create the database POSTGRES_DB, and run the service's init scripts")
     if cluster.project.spec.sidecars.get("backup"):
-        operator.remark("the backups stay: haop restore can return to the time before")
+        operator.remark("the existing backups stay, and can still be restored")
     else:
         operator.remark("haop has no backups of these data, so this cannot be undone")
     if dry_run:

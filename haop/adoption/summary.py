@@ -31,4 +31,4 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
     if spec.application.service:
         yield f"next: test a failover, which ends all connections once: {haop} drill failover"
     else:
-        yield f"next: give your applications the new address: {haop} dsn"
+        yield f"next: connect your applications: containers to db:5432 in network {spec.name}, others with: {haop} dsn"
