@@ -3,10 +3,19 @@
 slot=${HAOP_SLOT:-haop_archive}
 
 conninfo() {  # target_session_attrs, user; hosts and ports with spaces (default: all); application_name
-    printf 'host=%s port=%s' "$(echo "${3:-$HAOP_HOSTS}" | tr ' ' ,)" "$(echo "${4:-$HAOP_PORTS}" | tr ' ' ,)"
+    print_list 'host=' "${3:-$HAOP_HOSTS}"
+    print_list ' port=' "${4:-$HAOP_PORTS}"
     printf ' target_session_attrs=%s user=%s passfile=%s' "$1" "$2" "$(quoted "$HAOP_SECRETS/passfile")"
     printf ' application_name=%s connect_timeout=2 tcp_user_timeout=5000' "${5:-haop_backup}"
     auth_options
+}
+
+print_list() {  # a prefix, words with spaces; prints them with commas, and starts no program
+    separator=$1
+    for word in $2; do
+        printf '%s%s' "$separator" "$word"
+        separator=,
+    done
 }
 
 conninfo_of_any() { conninfo "$1" "$HAOP_REPLICATION_USER"; }  # target_session_attrs

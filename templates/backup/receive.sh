@@ -86,8 +86,8 @@ advance_slot() {
 
 # Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.
 watch_folder() {  # also stops it when this script has exited
-    place=$(stat -c %d:%i "$wal")
-    while [ "$(stat -c %d:%i "$wal" 2>/dev/null)" = "$place" ] && script_is_running; do sleep 1 >/dev/null 2>&1; done
+    # shellcheck disable=SC3013 # dash and BusyBox have -ef, which starts no program
+    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running; do sleep 1 >/dev/null 2>&1 7<&-; done 7<"$wal" || true
     kill "$receiver"
 }
 
@@ -95,14 +95,27 @@ compress_wal() {
     job=
     trap 'kill "$job" 2>/dev/null || true; exit 0' TERM
     while script_is_running; do
-        compressible >"$HAOP_SECRETS/compressible" 2>/dev/null &
-        job=$!
-        wait "$job" || true
-        while read -r file && script_is_running; do compress "$file" || break; done <"$HAOP_SECRETS/compressible"
+        if has_several_plain_files; then
+            compressible >"$HAOP_SECRETS/compressible" 2>/dev/null &
+            job=$!
+            wait "$job" || true
+            while read -r file && script_is_running; do compress "$file" || break; done <"$HAOP_SECRETS/compressible"
+        fi
         sleep 2 &
         job=$!
         wait "$job"
     done >/dev/null 2>&1
+}
+
+# An idle archive has only the segment that it receives. This starts no program.
+has_several_plain_files() {
+    has_one=
+    for file in "$wal"/0*[!tzy] "$repository"/abandoned/*Z/0*[!tzy]; do  # not .zst, .gz or .history
+        if [ ! -f "$file" ]; then continue; fi
+        if [ "$has_one" ]; then return 0; fi
+        has_one=yes
+    done
+    return 1
 }
 
 # Prints the segments to compress. Skips the newest file (see unpack_newest), files that `compare_received` has yet to read,

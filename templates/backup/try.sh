@@ -2,9 +2,10 @@
 # no network connections, and deletes the copy. This proves that the backup can be restored.
 
 try() {
+    if [ "${1:-}" ] && ! is_time_to_try; then return; fi
     segment_size
     id=$(newest_restorable)
-    if [ "${1:-}" ] && ! is_time_to_try; then return; fi
+    if [ "${1:-}" ] && [ -z "$id" ]; then return; fi
     require_writer
     if [ -z "$id" ]; then refuse 'no backup can be restored to the present'; fi
     lower_priority
@@ -21,7 +22,7 @@ try() {
 }
 
 is_time_to_try() {  # in the night, when the schedule has just taken a backup
-    [ "$id" ] && [ "$HAOP_TRY" != 0 ] && [ "$(find "$repository/scheduled" -mmin -60 2>/dev/null)" ] &&
+    [ "$HAOP_TRY" != 0 ] && [ "$(find "$repository/scheduled" -mmin -60 2>/dev/null)" ] &&
         [ -z "$(find "$repository/tried" -mmin "-$((HAOP_TRY / 60))" 2>/dev/null)" ] &&
         [ -z "$(find "$repository/untried" -mmin -600 2>/dev/null)" ]
 }
