@@ -17,6 +17,7 @@ from haop.model.config.sections import HEARTBEAT
 from haop.monitoring import delivery, program, server
 from haop.monitoring.config import SOCKET, STATE_FILE, service_name
 from haop.monitoring.notifier import Notifier
+from haop.monitoring.pages import Pages
 from haop.monitoring.snapshot import Sampler
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -26,7 +27,7 @@ _NOTIFIER_SECONDS = 20.0  # the container asks every few seconds
 def main(folder: Path) -> None:
     logging.basicConfig(format="%(message)s")
     cluster = Cluster.of(project.load_for_guard(folder))
-    spec, pages = cluster.project.spec, server.Pages(Sampler(cluster))
+    spec, pages = cluster.project.spec, Pages(Sampler(cluster))
     notifiers: list[Notifier] = []
 
     def can_alert() -> bool:

@@ -1,11 +1,14 @@
 """The queries of `haop doctor` to Docker. Read-only: creates, starts and stops nothing."""
 
 import json
+import os
 from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Any
 
-from haop.docker import kernel
+from haop.docker import host_volume, kernel
 from haop.docker.containers import Containers
 from haop.docker.engine import run_inside, translate_errors
 from haop.errors import HaopError
@@ -15,6 +18,8 @@ from haop.system.files import shipped
 
 # The data directory: file system, free kB, mode, owner.
 DATA_DIRECTORY = 'df -Pk "$PGDATA" | tail -n 1; stat -c "%a %U" "$PGDATA"'
+# By container, device and owner: only a program in the container knows the names of those two.
+_named: dict[tuple[str, int, int], DiskFacts] = {}
 
 
 def container(
@@ -50,6 +55,30 @@ def data_directory(containers: Containers, service: str) -> DiskFacts:
     Raises:
         HaopError: the container is not running, or its answer is incomplete.
     """
+    if not (status := _direct_status(containers, service)):
+        return _ask_container(containers, service)
+    folder, disk = status
+    key = containers.id(service), folder.st_dev, folder.st_uid
+    if key not in _named:
+        _named[key] = _ask_container(containers, service)
+    free, size = disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize
+    return replace(_named[key], free_bytes=free, size_bytes=size, mode=folder.st_mode & 0o777)
+
+
+def _direct_status(containers: Containers, service: str) -> tuple[os.stat_result, os.statvfs_result] | None:
+    """For the guard, which asks every minute: a program in the container costs as much as a minute of its probes."""
+    found = containers.inspect(service) if host_volume.are_mounted() else None
+    if not found or found["State"]["Status"] != "running":
+        return None
+    for variable in found["Config"]["Env"]:
+        name, _, value = variable.partition("=")
+        if name == "PGDATA" and (volume := containers.files.host_volume(service, PurePosixPath(value))):
+            with suppress(host_volume.DirectAccessError):
+                return volume.folder_status(PurePosixPath(value))
+    return None
+
+
+def _ask_container(containers: Containers, service: str) -> DiskFacts:
     with translate_errors(f"read the data directory of {service}"):
         done = run_inside(containers.client, containers.id(service), ["sh", "-c", DATA_DIRECTORY])
     return parse_data_directory(service, done.out if done.code == 0 else f"{done.out} {done.err}")

@@ -35,6 +35,11 @@ def _bind_mounts(prefix: str) -> list[str]:
 _first_bind_mounts = cache(_bind_mounts)
 
 
+def are_mounted() -> bool:
+    """Whether this process runs in the guard's container, which has the nodes' volumes."""
+    return _VOLUMES in os.environ
+
+
 class DirectAccessError(Exception):
     """The file cannot be used directly (a link, no permission, a disk error): go through Docker, or get its error."""
 
@@ -96,6 +101,11 @@ class HostVolume:
                 return None
         _require(condition=not stat.S_ISLNK(found.st_mode))
         return found.st_size
+
+    def folder_status(self, path: PurePosixPath) -> tuple[os.stat_result, os.statvfs_result]:
+        """The status of a folder, and that of its file system."""
+        with _direct_access(), self._folder(path) as folder:
+            return os.fstat(folder), os.fstatvfs(folder)
 
     def write(self, path: PurePosixPath, text: str, spare_file: PurePosixPath) -> None:
         """Replace a file atomically and flush it, with the disk blocks of the file `spare_file` in the same folder."""

@@ -62,6 +62,7 @@ _UNDECIDED_SECONDS = 0.05
 _ACTION_SECONDS = 3600.0  # salvage may replay gigabytes
 _CONFIGURATION_SECONDS = 10.0
 _PASSWORD_SECONDS = 2.0
+_LESS_MEMORY = {"MALLOC_ARENA_MAX": "1", "PYTHONNODEBUGRANGES": "1"}  # as in guard.sh
 _TIMEOUTS = {NoAnswer.SILENT, NoAnswer.HUNG}
 
 
@@ -157,8 +158,6 @@ class Guard:
             with suppress(HaopError, OSError):  # other threads report Docker and the disk
                 self._cluster.runtime.remember(name)
         trends.sample(self._cluster)
-        if self._is_service:
-            own_container.return_free_memory()
         until.wait(scaled(trends.INTERVAL_SECONDS))
 
     def _supervise_features(self, until: threading.Event) -> None:
@@ -190,7 +189,7 @@ class Guard:
         project = self._cluster.project
         folder = project.root if records_of(project.root) == project.records else project.records
         program = (sys.executable, "-P", "-m", "haop.cli.monitoring_process", str(folder))
-        environment = process.inherited_environment()
+        environment = process.inherited_environment() | _LESS_MEMORY
         for _ in programs.stream(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
 

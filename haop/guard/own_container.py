@@ -1,6 +1,5 @@
 """What the guard does only as a service: it reports to its watchdog, and follows `docker compose up`."""
 
-import ctypes
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -34,11 +33,6 @@ def beat(seconds: float) -> None:
     """Tell the watchdog that the guard hangs, unless it calls this again within so many seconds."""
     with suppress(OSError):
         state_file.replace(_BEAT, f"{moment().seconds + seconds:.0f}\n", durable=False)
-
-
-def return_free_memory() -> None:
-    """The image's glibc keeps free pages in the middle of its heap, such as those of Python's compiler."""
-    ctypes.CDLL(None).malloc_trim(0)
 
 
 def is_in_effect(project: Project) -> bool:

@@ -18,7 +18,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from haop.agent import maintenance
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.monitoring import alerts, delivery, planned_stop, program, server
 from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE, addresses_digest
@@ -134,9 +133,9 @@ def _await_start(view: program.View) -> None:
 def _view(can_alert: Callable[[], bool]) -> program.View:
     if _SOCKET.parent.is_dir():
         return _Guard(can_alert)
-    from haop.monitoring import hosts  # noqa: PLC0415 - loads Docker's and Patroni's clients
+    from haop.monitoring import hosts, pages  # noqa: PLC0415 - loads Docker's and Patroni's clients
 
-    return server.Pages(hosts.sampler(_SECRETS, _STATE))
+    return pages.Pages(hosts.sampler(_SECRETS, _STATE))
 
 
 def _election() -> "Election | None":
@@ -180,6 +179,8 @@ def _run_prometheus(port: int, exported: Iterable[str]) -> None:
 
 
 def _run_exporter(port: int, address: str) -> None:
+    from haop.agent import maintenance  # noqa: PLC0415 - loads psycopg, which the notifier does not need
+
     tls = f"sslmode=verify-full&sslrootcert={_SECRETS}/ca.crt" if _secret("ca.crt") else "sslmode=disable"
     _run(
         "prometheus-postgres-exporter",

@@ -74,6 +74,7 @@ class _ServerConnection:
             if not self._link:
                 self._link = opened(self._endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS)
                 observe.require_node(self._link, self._spec, self._name)
+                self._link.prepare_threshold = 1  # planning is most of the cost of these queries
             server = observe.server_state(self._link)
             return server, stats.read(self._link, server.version_num // 10000)
         except psycopg.Error as error:

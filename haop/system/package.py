@@ -6,7 +6,7 @@ The code is in no image: then `stack/`, which users commit, would need a copy, a
 import hashlib
 import io
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -24,7 +24,7 @@ def archive() -> bytes:
 
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w") as file:
-        for name, content in _files().items():
+        for name, content in _files():
             file.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED)
         file.comment = bytes(_SEAL_BYTES)
     body = buffer.getvalue()[:-_SEAL_BYTES]
@@ -43,21 +43,27 @@ def archive_for(path: Path) -> bytes:
 @cache
 def digest() -> str:
     """Identifies the code. That of `archive()` would differ between operators whose zlib differs."""
-    return hashlib.sha256(b"\0".join(name.encode() + content for name, content in _files().items())).hexdigest()
+    total, separator = hashlib.sha256(), b""
+    for name, content in _files():  # one at a time: the guard's memory is locked, so it would keep the peak
+        total.update(separator + name.encode() + content)
+        separator = b"\0"
+    return total.hexdigest()
 
 
 def _seal(body: bytes) -> bytes:
     return hashlib.sha256(digest().encode() + body).hexdigest().encode()
 
 
-def _files() -> Mapping[str, bytes]:
+def _files() -> Iterator[tuple[str, bytes]]:
     """The files by their paths in a wheel; a checkout has two of its folders beside the package."""
     roots = {"haop": Path(__file__).parents[1], **{f"haop/{name}": shipped(name) for name in ("templates", "compose")}}
-    files = {name: content for top, root in roots.items() for name, content in _below(str(root), top)}
-    return dict(sorted(files.items()))
+    paths = {name: path for top, root in roots.items() for name, path in _below(str(root), top)}
+    for name, path in sorted(paths.items()):
+        with io.FileIO(path) as file:
+            yield name, file.readall()
 
 
-def _below(folder: str, prefix: str) -> Iterator[tuple[str, bytes]]:
+def _below(folder: str, prefix: str) -> Iterator[tuple[str, str]]:
     """Without pathlib, which takes five times as long."""
     for entry in list(os.scandir(folder)):
         if entry.name.startswith(".") or entry.name == "__pycache__":
@@ -65,5 +71,4 @@ def _below(folder: str, prefix: str) -> Iterator[tuple[str, bytes]]:
         if entry.is_dir(follow_symlinks=False):
             yield from _below(entry.path, f"{prefix}/{entry.name}")
         elif entry.is_file():
-            with io.FileIO(entry) as file:
-                yield f"{prefix}/{entry.name}", file.readall()
+            yield f"{prefix}/{entry.name}", entry.path

@@ -16,7 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded
 from haop.monitoring.metrics import METRICS, ROWS
-from haop.monitoring.server import Pages
+from haop.monitoring.pages import Pages
 from haop.monitoring.snapshot import Sampler
 from haop.operations.up import up
 from haop.project import load_folder

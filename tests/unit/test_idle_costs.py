@@ -1,15 +1,20 @@
 """The work and the libraries that an idle guard does without."""
 
+import shutil
 import ssl
 import subprocess
 import sys
+import tracemalloc
 from datetime import timedelta
+from pathlib import PurePosixPath
 from unittest.mock import Mock
 
 import pytest
 from cryptography import x509
 
 from haop.cluster.certificate_expiry import not_after
+from haop.docker import examination
+from haop.docker.host_volume import HostVolume
 from haop.errors import HaopError
 from haop.guard import probes
 from haop.guard.observations import ClientAccepted, Miss
@@ -17,6 +22,7 @@ from haop.guard.problems import Problems
 from haop.model.status import NoAnswer
 from haop.postgres.connection import Unanswered
 from haop.project import certificates
+from haop.system import package
 
 
 def test_guard_samples_certificates_without_large_libraries():
@@ -29,6 +35,34 @@ certificate_expiry.examine(MagicMock())
 print(sorted(sys.modules.keys() & {"cryptography", "jinja2", "rich", "typer"}))
 """
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+
+
+def test_notifier_loads_no_client_of_the_nodes():
+    program = "import sys, haop.monitoring.container; print(sorted(sys.modules.keys() & {'docker', 'psycopg'}))"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+
+
+def test_digest_does_not_hold_the_whole_package():
+    tracemalloc.start()
+    try:
+        package.digest.__wrapped__()
+        assert tracemalloc.get_traced_memory()[1] < 2 * 2**20
+    finally:
+        tracemalloc.stop()
+
+
+def test_guard_runs_one_program_for_all_samples_of_a_disk(tmp_path, monkeypatch):
+    run, containers = Mock(return_value=Mock(code=0, out="/dev/sda 1 0 1 0% /data\n700 postgres")), Mock()
+    containers.inspect.return_value = {"State": {"Status": "running"}, "Config": {"Env": ["PGDATA=/data"]}}
+    containers.files.host_volume.return_value = HostVolume(str(tmp_path), PurePosixPath("/data"))
+    monkeypatch.setattr(examination, "run_inside", run)
+    monkeypatch.setenv("HAOP_VOLUMES", "/volumes")
+    for mode in (0o700, 0o755):
+        tmp_path.chmod(mode)
+        disk = examination.data_directory(containers, "db1")
+        assert (disk.filesystem, disk.owned, disk.mode) == ("/dev/sda", True, mode)
+        assert disk.size_bytes == shutil.disk_usage(tmp_path).total
+    assert run.call_count == 1
 
 
 @pytest.mark.parametrize("years", [1, 50], ids=["short year", "long year"])

@@ -39,7 +39,7 @@ def metrics(
       haop metrics --dashboard > haop.json
     """
     from haop.model.text import escape_controls
-    from haop.monitoring import alerts, server
+    from haop.monitoring import alerts, pages
     from haop.monitoring import metrics as definitions
 
     if rules and dashboard:
@@ -47,7 +47,7 @@ def metrics(
     if dashboard:
         show(Result(document=definitions.dashboard()), as_json=True)
         return
-    text = alerts.rules() if rules else server.text(open_cluster(ctx))
+    text = alerts.rules() if rules else pages.text(open_cluster(ctx))
     show(Result([verbatim(escape_controls(text), end="")]))
 
 
