@@ -114,12 +114,19 @@ def _without_cluster(project: Project, gap: Gap) -> Facts:
 
 
 def _observed_nodes(cluster: Cluster, observed: ClusterStatus) -> _Nodes:
+    of_runtime = in_background(partial(_disks_and_containers, cluster), name="containers")
     servers = _in_parallel(observed.nodes, partial(_server, cluster))
     stale_primaries = {node.name: _has_primary_data(cluster, node) for node in observed.nodes if _is_stopped(node)}
     stale = _stale(cluster) if observed.primary else {}
-    in_containers = cluster.project.spec.deployment.in_containers
-    disks, containers = _examine_containers(cluster) if in_containers else (_local_disks(cluster), {})
-    return _Nodes(servers, stale_primaries, disks, containers, _unreplicated(cluster, observed), stale)
+    unreplicated = _unreplicated(cluster, observed)
+    disks, containers = of_runtime.result()
+    return _Nodes(servers, stale_primaries, disks, containers, unreplicated, stale)
+
+
+def _disks_and_containers(cluster: Cluster) -> tuple[DiskResults, ContainerResults]:
+    if cluster.deployment.in_containers:
+        return _examine_containers(cluster)
+    return _local_disks(cluster), {}
 
 
 def _unobserved_nodes(cluster: Cluster, gap: Gap) -> _Nodes:

@@ -106,9 +106,7 @@ def _up(
     moves = rearrangement.plan if rearrangement else ()
     orphan_names = cluster.runtime.orphans() if rearrangement else orphans.find(cluster)
     removals = orphans.removal_plan(cluster, orphan_names) if prune else ()
-    if moves or removals:
-        cluster.accounts.sessions.close_idle()  # the answer may take long
-    if (moves or removals) and not consent((*moves, *removals)):
+    if (moves or removals) and not _is_allowed(cluster, consent, (*moves, *removals)):
         keep = Hint("; to keep these nodes: haop up without --prune", "up") if removals else ""
         raise Refused("not confirmed", hint=Hint(f"to confirm: --yes{keep}", includes=[keep]))
     states = {node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}
@@ -171,6 +169,11 @@ def require_unedited_stack(cluster: Cluster) -> None:
     """Refuse at once what `apply` would refuse."""
     if not cluster.project.is_applied:
         render.check(cluster.project, cluster.stack())
+
+
+def _is_allowed(cluster: Cluster, consent: Consent, plan: Sequence[str]) -> bool:
+    cluster.accounts.sessions.close_idle()  # the answer may take long
+    return consent(plan)
 
 
 def _hooks(*, is_archive_late: bool) -> list[Feature]:
@@ -266,9 +269,7 @@ def _restart_outdated(
     changes = cluster.engine.pending(outdated)
     if not changes:
         return ()
-    plan = _restart_plan(cluster, changes)
-    cluster.accounts.sessions.close_idle()  # the answer may take long
-    if not consent(plan):
+    if not _is_allowed(cluster, consent, _restart_plan(cluster, changes)):
         return (_restart_needed(changes),)
     nodes = {node.name for node in cluster.project.spec.nodes}
     if nodes & changes.waiting:

@@ -195,8 +195,9 @@ class _Converging:
             primary_setup.make_database(self.members)
             if self.members.spec.zero_loss or self.members.spec.sync_strict:
                 sync_standbys.restore(self.members)  # clones may take hours
-            self.await_clones(empty)
-            self.await_streaming(frozenset(names))
+            if names:
+                self.await_clones(empty)
+                self.await_streaming(frozenset(names))
 
     @contextmanager
     def stopped_on_error(self, clones: tuple[str, ...]) -> Iterator[None]:
