@@ -112,15 +112,16 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
                     watch.enter_context(outage.ended_on_error(proof.Failed, _RehearsalFailed, NotPlaced))
                 outcome.detail = f"{state.container}, volume {state.taken.volume}"
                 is_resumed = state.moved and not state.done
-                # Since its last `apply` only the record changes, of which a home has the version that decides.
+                # `_take_over` applies the cluster. Then only the record changes, and that of the home decides.
                 is_staged = not (state.moved or project.placement.no_home)
                 with closing(proof.ClientContainer(cluster, state)) as client:
                     state = _take_over(
                         cluster, state, docker, progress, passwords, client=client, before_switch=outage.switch
                     )
-                if not state.done:
-                    replacement.begin(project, replacement.ADOPT, statistics=bool(state.dump))
-                assessment = up.up(cluster, progress, is_staged=is_staged)
+                    if not state.done:
+                        replacement.begin(project, replacement.ADOPT, statistics=bool(state.dump))
+                    with alongside(client.close):
+                        assessment = up.up(cluster, progress, is_staged=is_staged)
                 outcome.detail = "; ".join([outcome.detail, *assessment.warnings])
                 if is_resumed:
                     _verify_resumed(cluster, state, progress)
@@ -132,7 +133,7 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
         if state.override and not state.is_marked:
             placeholder.mark(cluster, state)
         with alongside(lambda: _remember_image(cluster, state)):
-            apply(Cluster.of(load(folder)), NO_PROGRESS)  # the applied copy has the record, for `haop join`
+            apply(Cluster.of(load(folder)), NO_PROGRESS, {})  # the applied copy has the record, for `haop join`
     return assessment
 
 
@@ -346,9 +347,11 @@ def _settings(cluster: Cluster, state: Record, docker: OldContainerClient) -> di
     """The settings of a new session of the application on the old server, as far as its restart would keep them."""
     if not (old := docker.find(state.id)).running:  # an earlier call has stopped it
         return {}
-    pending = docker.query_catalogue(old).pending
+    with ThreadPoolExecutor(1) as pool:
+        answer = pool.submit(docker.ask, old, cluster.accounts.application, proof.settings_query(cluster.project.spec))
+        pending = docker.query_catalogue(old).pending
     try:
-        found = json.loads(docker.ask(old, cluster.accounts.application, proof.settings_query(cluster.project.spec)))
+        found = json.loads(answer.result())
     except HaopError:  # its pg_hba.conf may admit that role only from the network
         return {}
     return {name: value for name, value in found.items() if name not in pending}

@@ -39,6 +39,7 @@ from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
 from haop.project import CONFIG, adopted_projects, env_file, load, location, rendering
 from haop.runtimes.local.processes import port_holder
+from haop.system.alongside import alongside
 from haop.system.progress import NO_PROGRESS, Progress
 
 _FIELD = r"(?:\\.|[^:\\])*"
@@ -95,13 +96,13 @@ def plan(
         if not old.needs_dump and (options.image or options.postgres not in {None, int(old.version)}):
             hint = "adopt it without --postgres and --image; then: haop upgrade"
             raise Refused(f"{old.name} has PostgreSQL {old.version}, and is adopted with its own image", hint=hint)
-        old, server = docker.with_exact_image(old), docker.query_server(old)
-        server = replace(server, connects_out=bool(old.networks) and docker.connects_out(old, server))
+        with alongside(check_version):
+            old, server = docker.with_exact_image(old), docker.query_server(old)
+            server = replace(server, connects_out=bool(old.networks) and docker.connects_out(old, server))
         obstacle = "Podman does not report that a service is asked to stop" if docker.is_podman else None
     obstacle = obstacle if in_place else "only a service that is adopted in the folder of its Compose file can do that"
     if options.stop_with_stack and obstacle:
         raise Refused(f"--stop-with-stack: {obstacle}", hint="leave that option out")
-    check_version()
     config = _config(old, has_named_files=bool(options.files)) if in_place else {}
     old = replace(old, image_name=config.get("image", old.image_name))  # Podman writes it out
     known = known_passwords(old, server, options.passwords)

@@ -63,7 +63,7 @@ def start(cluster: Cluster, started: Callable[[], T | None]) -> T:
             raise HaopError(f"its container ended at startup: {output}", hint=LOG_HINT)
         return started()
 
-    return wait_until(has_started, deadline=_START_SECONDS, pause=0.1, waiting_for="the guard to start", hint=LOG_HINT)
+    return wait_until(has_started, deadline=_START_SECONDS, waiting_for="the guard to start", hint=LOG_HINT)
 
 
 def stop(cluster: Cluster) -> None:

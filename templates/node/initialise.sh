@@ -15,7 +15,7 @@ initialise() {
         wait "$child" || exit 78  # new_cluster.sh has logged the reason
         child=
     fi
-    flush "$side"
+    if [ -z "${HAOP_REHEARSAL:-}" ]; then flush "$side"; fi
     record_identity "$(control_value "$side" 'Database system identifier')"
     mv "$side" "$PGDATA"
 }

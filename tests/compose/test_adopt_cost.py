@@ -1,0 +1,33 @@
+"""An adoption repeats none of its slow steps."""
+
+from collections import Counter
+
+from haop.docker import temporary
+from haop.docker.containers import Containers
+from haop.runtimes.compose.bundle import APPLY
+from tests.compose.application import Stack
+
+
+def test_adoption_applies_twice_and_runs_three_temporary_containers(haop, folder, monkeypatch):
+    programs, started = Counter(), []
+    create, start = temporary.create, Containers.start
+
+    def counting_create(client, image, argv, *arguments, **settings):
+        if argv != temporary.NO_PROGRAM:
+            programs[argv[0]] += 1
+        return create(client, image, argv, *arguments, **settings)
+
+    def counting_start(containers, service):
+        started.append(service)
+        start(containers, service)
+
+    variables = "POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret"
+    with Stack(folder, 17, *variables).running() as stack, monkeypatch.context() as patch:
+        patch.setattr(temporary, "create", counting_create)
+        patch.setattr(Containers, "start", counting_start)
+        assert (done := stack.adopt(haop)).code == 0, done
+        assert programs == {"sleep": 1, "sh": 2}  # the client; the copy of HAProxy, and the move
+        assert started.count(APPLY) == 2  # the configuration, and the final record
+
+        assert (done := haop("up")).code == 0, done
+        assert started.count(APPLY) == 2
