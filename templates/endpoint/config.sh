@@ -38,6 +38,8 @@ global
     noreuseport
     nbthread 1
     lua-load follow.lua
+    # HAProxy's HTTP client is not used, but would keep the system's CA certificates in memory.
+    ${in_container:+httpclient.ssl.verify none}
 
 listen nodes
     mode tcp

@@ -3,7 +3,8 @@
 serve() {
     set -- "$(command -v haproxy || echo /usr/sbin/haproxy)"
     # In the image, or in the volume: see the Dockerfile. The container of an earlier release may have neither.
-    for own in /opt/haproxy "${0%/*}/.haproxy"; do
+    # The endpoint for reads prefers the adopted service's copy: two processes of one file share its memory.
+    for own in /opt/haproxy /adopted/.haproxy "${0%/*}/.haproxy"; do
         if [ "$in_container" ] && [ -d "$own" ]; then set -- "$own/haproxy" --library-path "$own/lib" "$own/program"; fi
     done
     if [ "$in_container" ]; then remedy="run haop up"; else remedy='install its package'; fi
