@@ -225,7 +225,7 @@ class OldContainerClient:
     def ask(self, old: OldContainer, login: Login, statement: str) -> str:
         """The answer in a session of that role, with nothing but the server's settings."""
         variables = {"HAOP_LOGIN": login.user, "HAOP_PASSWORD": login.password, "HAOP_DATABASES": login.database}
-        return self._sql(old, statement, {**variables, "PGOPTIONS": ""})
+        return self._sql(old, statement, {**variables, "PGOPTIONS": "", "HAOP_NEEDS_SUPERUSER": ""})
 
     def run_shell(self, container: OldContainer, script: str, variables: Mapping[str, str]) -> None:
         """Run a script as the user postgres, however long it takes."""
@@ -402,7 +402,7 @@ class OldContainerClient:
         self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None, seconds: int | None = None
     ) -> str:
         environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
-        environment |= {"HAOP_PASSWORD": old.password, "HAOP_DATABASES": "template1"}
+        environment |= {"HAOP_PASSWORD": old.password, "HAOP_DATABASES": "template1", "HAOP_NEEDS_SUPERUSER": "yes"}
         return self._shell(old.id, _RUN_SQL, "postgres", {**environment, **(variables or {})}, seconds)
 
     def _shell(
