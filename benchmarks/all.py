@@ -11,6 +11,7 @@ for command in (
     "compose",
     "plain",
     "failover",
+    "costs",
     "guard 3",
     "pooler",
     "pooler compose",

@@ -26,7 +26,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from itertools import product
@@ -84,7 +84,7 @@ def main() -> None:
     parser.add_argument("--cells", nargs="+", choices=CELLS, default=list(CELLS))
     options = parser.parse_args()
     install()
-    report(measured(options.sides, options.cells * options.runs))
+    report(measured({name: sides()[name] for name in options.sides}, options.cells * options.runs))
 
 
 def install() -> None:
@@ -97,20 +97,20 @@ def install() -> None:
         subprocess.run(argv, check=True, stdout=sys.stderr, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
 
 
-def measured(names: Sequence[str], cells: Sequence[str]) -> list[Run]:
+def measured(openers: Mapping[str, Opener], cells: Sequence[str]) -> list[Run]:
     """One repetition of each of `cells` on each side. A failure is a result with its reason."""
     found: list[Run] = []
     with ExitStack() as everything:
-        contexts = {name: everything.enter_context(ExitStack()) for name in names}
+        contexts = {name: everything.enter_context(ExitStack()) for name in openers}
 
         def start(name: str) -> Side:
             contexts[name].close()
             folder = contexts[name].enter_context(support.folder()) / "cluster"
             folder.mkdir(mode=0o755)
-            return contexts[name].enter_context(sides()[name](folder))
+            return contexts[name].enter_context(openers[name](folder))
 
-        clusters = {name: start(name) for name in names}
-        for cell, name in product(cells, names):
+        clusters = {name: start(name) for name in openers}
+        for cell, name in product(cells, openers):
             one = clusters[name]
             try:
                 found.append(once(one, cell, first=_NUMBERS * (len(found) + 1)))

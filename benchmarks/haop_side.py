@@ -4,7 +4,7 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -15,7 +15,6 @@ from benchmarks.timing import HAOP
 from haop import __version__
 from haop.cluster import Cluster
 from haop.errors import CommandFailed, Refused
-from haop.operations.init import InitOptions, initialise
 from haop.project import Project, load
 from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
@@ -117,36 +116,33 @@ def container_process(cluster: Cluster, node: str) -> psutil.Process:
     return psutil.Process(int(_output(("docker", "inspect", "-f", "{{.State.Pid}}", container))))
 
 
-def haop(root: Path, *words: str) -> str:
+def haop(root: Path, *words: str, command: Sequence[str] = (HAOP,)) -> str:
     """Run a haop command in that project and return its output.
 
     Raises:
         CommandFailed: the command failed.
     """
-    done = subprocess.run((HAOP, "-C", str(root), *words), capture_output=True, text=True, check=False)
+    done = subprocess.run((*command, "-C", str(root), *words), capture_output=True, text=True, check=False)
     if done.returncode:
         raise CommandFailed(f"haop {words[0]} ended with code {done.returncode}: {(done.stderr or done.stdout)[-500:]}")
     return done.stdout
 
 
 @contextmanager
-def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
+def haop_side(runtime: str, folder: Path, command: Sequence[str] = (HAOP,), name: str = "bench") -> Iterator[HaopSide]:
     """Run a haop cluster with a guard in a new folder, and destroy it afterwards.
 
     Raises:
         HaopError: it did not come up.
     """
-    name = f"shop-{os.getpid()}-bench"
-    init_options = InitOptions(
-        name=name, runtime=runtime, postgres=MAJOR, database=APPLICATION, first_port=support.free_ports(3)
-    )
-    cluster = Cluster.of(load(initialise(folder / "shop", init_options).project.root))
-    root = cluster.project.root
+    root = folder / f"shop-{os.getpid()}-{name}"
+    options = (f"--runtime={runtime}", f"--postgres={MAJOR}", f"--database={APPLICATION}")
+    _output((*command, "init", str(root), *options, f"--first-port={support.free_ports(3)}"))
     try:
-        haop(root, "up")
-        yield HaopSide(cluster)
+        haop(root, "up", command=command)
+        yield HaopSide(Cluster.of(load(root)))
     finally:
-        haop(root, "down", "--volumes", "--yes")
+        haop(root, "down", "--volumes", "--yes", command=command)
 
 
 def _output(argv: tuple[str, ...]) -> str:

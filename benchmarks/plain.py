@@ -2,7 +2,6 @@
 
 The sides take turns. Needs root, Docker on this machine's kernel, and 25 GB of disk.
 
-    idle        processor time and memory of an empty database without clients
     throughput  pgbench with 150 MB, in the application's container
     faults      a kill, a hang and a lost volume, as one client of the published port sees them
     large       a kill at 5 GB under load
@@ -35,7 +34,7 @@ from haop.errors import DeadlineExceeded
 from haop.system.waiting import wait_until
 from tests import support
 
-PARTS = ("idle", "throughput", "faults", "large", "ten")
+PARTS = ("throughput", "faults", "large", "ten")
 _SETTLE_SECONDS, _IDLE_SECONDS = 20, 60
 _LOAD_SECONDS = 3
 # Arguments of pgbench, sslmode, and whether an adopted application connects to the primary itself.
@@ -66,10 +65,6 @@ def main() -> None:
         with stack.running(_new(folder, "plain")) as plain, stack.running(_new(folder, "adopted")) as adopted:
             sides = {"plain": plain, "adopted": adopted}
             adopt(adopted)
-            if "idle" in options.parts:
-                cpu, memory = zip(*idle([*sides.values()]), strict=True)
-                show("idle-cpu", *cpu)
-                show("idle-memory", *memory)
             for name, part in (("throughput", throughput), ("faults", faults), ("large", large)):
                 if name in options.parts:
                     part(sides, options.runs)

@@ -2,7 +2,7 @@
 
 import json
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -37,7 +37,8 @@ volumes: {{data: {{}}}}
 class Stack:
     """A database, and a container in which pgbench stands for the application."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, haop: Sequence[str]) -> None:
+        self.haop = haop
         self.folder, self.name, self.is_adopted = folder, folder.name, False
         self.cluster = f"{self.name}-ha"
         port = support.free_ports(1)
@@ -52,7 +53,7 @@ class Stack:
         return done.stdout
 
     def adopt(self) -> None:
-        self.run(HAOP, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
+        self.run(*self.haop, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
         self.is_adopted = True
         if f"/{self.cluster}-guard-1" not in {each["Name"] for each in self._containers()}:
             raise SystemExit("the guard is no service on this machine, so its cost would be missing")
@@ -73,7 +74,7 @@ class Stack:
         def is_ready() -> bool:
             with suppress(psycopg.Error):
                 lag = "SELECT FROM pg_stat_replication WHERE pg_current_wal_lsn() - replay_lsn < 2^20"
-                status = (HAOP, "-C", str(self.folder / self.cluster), "status")
+                status = (*self.haop, "-C", str(self.folder / self.cluster), "status")
                 return bool(self.sql(lag if self.is_adopted else "SELECT")) and not (
                     self.is_adopted and subprocess.run(status, capture_output=True, check=False).returncode
                 )
@@ -87,6 +88,11 @@ class Stack:
         name = f"{self.cluster}-{node}-1" if self.is_adopted else f"{self.name}-db-1"
         return dict(json.loads(self.run("docker", "inspect", name))[0])
 
+    def address(self) -> str:
+        """The address of `db` in the application's network."""
+        [details] = json.loads(self.run("docker", "inspect", f"{self.name}-db-1"))
+        return str(details["NetworkSettings"]["Networks"][f"{self.name}_default"]["IPAddress"])
+
     def groups(self) -> list[Path]:
         """The cgroup of each container but the application's."""
         return [cgroup(container) for container in self._containers()]
@@ -94,8 +100,8 @@ class Stack:
     def remove(self) -> None:
         commands = [("docker", "compose", "down", "--timeout", "1")]
         if (self.folder / self.cluster).exists():
-            commands.append((HAOP, "-C", self.cluster, "switchover", "db1", "--yes"))  # else haop deletes nothing
-            commands.append((HAOP, "-C", self.cluster, "down", "--volumes", "--yes"))
+            commands.append((*self.haop, "-C", self.cluster, "switchover", "db1", "--yes"))  # else haop deletes nothing
+            commands.append((*self.haop, "-C", self.cluster, "down", "--volumes", "--yes"))
         commands.append(("docker", "compose", "--file", "compose.yaml", "down", "--volumes"))
         commands.append(("docker", "volume", "rm", "--force", f"{self.name}_haop-empty"))
         for argv in commands:
@@ -108,8 +114,8 @@ class Stack:
 
 
 @contextmanager
-def running(folder: Path) -> Iterator[Stack]:
-    stack = Stack(folder)
+def running(folder: Path, haop: Sequence[str] = (HAOP,)) -> Iterator[Stack]:
+    stack = Stack(folder, haop)
     try:
         stack.run("docker", "compose", "up", "--detach")
         stack.await_ready()

@@ -1,0 +1,126 @@
+"""The costs of an adopted stack, with this checkout and with the last release.
+
+Needs root, Docker on this machine's kernel, git's history, and the package postgresql-15-repmgr.
+
+    stack     idle processor time and memory, and a page of Django's admin, beside a plain container
+    commands  `adopt` with backups; then `up`, `doctor` and `status`
+    kill      the write gap of a SIGKILL, beside repmgr
+"""
+
+import argparse
+import os
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from itertools import product
+
+from benchmarks import failover, stack
+from benchmarks.admin_page import Site, relative_rate
+from benchmarks.figures import record
+from benchmarks.haop_side import RUNTIMES, haop_side
+from benchmarks.plain import idle
+from benchmarks.stack import Stack
+from benchmarks.timing import in_turn
+from tests import support
+from tests.releases import versions
+
+_ADOPTIONS, _COMMANDS, _KILLS = 3, 7, 9
+_SETTLE_SECONDS = 15
+
+Versions = Mapping[str, Sequence[str]]  # haop's command, by column
+
+
+def main() -> None:
+    parts = {"stack": beside_plain, "commands": commands, "kill": kill}
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
+    options = parser.parse_args()
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed haop has its bytecode
+    with versions.released(versions.LAST) as release:
+        pythons = {"release": release.python, "checkout": sys.executable}
+        for name in options.parts:
+            parts[name]({column: (python, "-P", "-m", "haop") for column, python in pythons.items()})
+
+
+def show(row: str, cells: Mapping[str, float]) -> None:
+    ratio = f"{cells['checkout'] / cells['release']:.2f}"
+    print(row, dict(cells), ratio, flush=True)
+    for column, cell in cells.items():
+        record("costs", column, {row: cell})
+    record("costs", "ratio", {row: ratio})
+
+
+@contextmanager
+def _new_stack(name: str, command: Sequence[str]) -> Iterator[Stack]:
+    with support.folder() as folder, stack.running(folder / f"bench{os.getpid()}{name}", command) as side:
+        yield side
+
+
+def beside_plain(sides: Versions) -> None:
+    """One version at a time: two adopted stacks would share the pages of their programs."""
+    found = {}
+    for column, command in sides.items():
+        with _new_stack("plain", command) as plain, _new_stack(column, command) as adopted:
+            adopted.adopt()
+            (plain_cpu, plain_memory), (cpu, memory) = idle([plain, adopted])
+            print(f"  % of a core: {plain_cpu:.2f} and {cpu:.2f}; MiB: {plain_memory:.0f} and {memory:.0f}")
+            rate = partial(relative_rate, plain=Site(plain.address()))
+            found[column] = {
+                "page-kept": rate(Site(adopted.address()), reconnect=False),
+                "page": rate(Site(adopted.address()), reconnect=True),
+                "page-no-tls": rate(Site(adopted.address(), "disable"), reconnect=True),
+                "idle-cpu": cpu / plain_cpu,
+                "idle-memory": memory,
+            }
+    for row in found["checkout"]:
+        show(row, {column: found[column][row] for column in sides})
+
+
+def commands(sides: Versions) -> None:
+    stacks: dict[str, Stack] = {}
+    with ExitStack() as everything:
+        contexts = {column: everything.enter_context(ExitStack()) for column in sides}
+
+        def adopt(column: str) -> float:
+            contexts[column].close()
+            side = stacks[column] = contexts[column].enter_context(_new_stack(column, sides[column]))
+            options = ("--yes", "--stop-with-stack", f"--backup={side.folder.parent / 'backups'}")
+            seconds = _seconds(side, "adopt", "db", *options, f"--first-port={support.free_ports(2)}")
+            time.sleep(_SETTLE_SECONDS)  # its backup service must not slow the other side down
+            return seconds
+
+        show("adopt", in_turn({column: partial(adopt, column) for column in sides}, _ADOPTIONS))
+        for command in ("up", "doctor", "status"):
+            show(command, in_turn({column: partial(_seconds, stacks[column], command) for column in sides}, _COMMANDS))
+
+
+def _seconds(side: Stack, *words: str) -> float:
+    """A failing command is quick, and would win. Only `doctor` may warn: the stack has no alerts, for example."""
+    begun = time.perf_counter()
+    done = subprocess.run((*side.haop, *words), cwd=side.folder, capture_output=True, text=True, check=False)
+    if done.returncode and (words[0], done.returncode) != ("doctor", 3):
+        raise SystemExit(f"haop {words[0]} ended with code {done.returncode}: {done.stdout}{done.stderr}")
+    return time.perf_counter() - begun
+
+
+def kill(sides: Versions) -> None:
+    openers = {"repmgr": failover.sides()["repmgr"]}
+    for runtime, column in product(RUNTIMES, sides):
+        openers[f"{runtime} {column}"] = partial(haop_side, runtime, command=sides[column], name=column)
+    gaps: dict[str, list[float]] = {name: [] for name in openers}
+    runs = failover.measured(openers, ["kill"] * _KILLS)
+    for name, run in zip([*openers] * _KILLS, runs, strict=True):
+        if not run.seen:
+            raise SystemExit(f"{name}: {run.failed}")
+        gaps[name].append(run.seen.write_gap)
+    medians = {name: statistics.median(values) for name, values in gaps.items()}
+    for runtime in RUNTIMES:
+        show(f"kill-{runtime}", {column: medians[f"{runtime} {column}"] / medians["repmgr"] for column in sides})
+
+
+if __name__ == "__main__":
+    main()
