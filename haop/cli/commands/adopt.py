@@ -152,7 +152,7 @@ def adopt(
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
         plan = planning.with_protection(plan, protection)
     else:
-        _report_unmet(late, root, plan, refuses=is_done)
+        _report_unmet(late, root, plan)
     named_alone, haop = None if directory else container, request.command_for(root, plan)
     if isinstance(plan, Record) or dry_run or verbose or ctx.find_root().params["verbose"]:
         show(results.planned(plan, named_alone, haop), as_json)
@@ -168,27 +168,23 @@ def _repair(plan: "Repair", late: "LateOptions", *, dry_run: bool, yes: bool, as
     from haop.cli.output import adopt as results
 
     if not plan.lost:
-        _report_unmet(late, plan.root, plan.record, refuses=not plan.problem)
+        _report_unmet(late, plan.root, plan.record)
     show(results.repair_plan(plan, request.command_for(plan.root, plan.record)), as_json)
     if plan.problem and not dry_run:
         request.run_repair(plan, Terminal(yes))
         if plan.lost:  # haop.toml was missing before
-            _report_unmet(late, plan.root, plan.record, refuses=False)
+            _report_unmet(late, plan.root, plan.record)
     show(results.repaired(plan, done=not (plan.problem and dry_run)), as_json)
 
 
-def _report_unmet(late: "LateOptions", root: Path, record: "Record", *, refuses: bool) -> None:
-    """A command with work to do only warns: the database may be down until that work is done."""
+def _report_unmet(late: "LateOptions", root: Path, record: "Record") -> None:
+    """Only a warning: a deployment script may repeat its `haop adopt` after the cluster has changed."""
     from haop.adoption import request
     from haop.project import CONFIG, load
 
     config, haop = request.short_path(root / CONFIG), request.command_for(root, record)
-    unmet = [*late.unmet(load(root).spec, config, haop)]
-    refusal = unmet.pop(0) if unmet and refuses else None
-    for message, hint in unmet:
+    for message, hint in late.unmet(load(root).spec, config, haop):
         Terminal().warn(message, hint)
-    if refusal:
-        raise Refused(refusal[0], hint=refusal[1])
 
 
 def _require_alone(actions: list[str], *, has_settings: bool) -> None:
