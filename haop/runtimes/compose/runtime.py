@@ -417,12 +417,13 @@ class ComposeRuntime(Runtime):
     def start(self, service: Service) -> None:
         """Start the container, created if it is missing. From now on Docker may restart it, unless it is fenced."""
         self.stack.creator.ensure(service.name)
-        if service.is_guest and not self.stack.containers.inspect(service.name):
+        found = self.stack.containers.inspect(service.name)
+        if service.is_guest and not found:
             return  # a finding says how to create it
         marker = self.stack.fence.read_marker(service.name) if is_node(self._spec, service.name) else ""
         if is_node(self._spec, service.name):
             self._networks.join_others(service.name)
-        if marker != fence_marker.FENCED and not fence_marker.is_rebuild(marker):
+        if marker != fence_marker.FENCED and not fence_marker.is_rebuild(marker) and not _is_kept_running(found):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         try:
             self.stack.containers.start(service.name)
@@ -605,3 +606,10 @@ def _psql_argv(
         "psql",
         *arguments,
     )
+
+
+def _is_kept_running(found: Mapping[str, Any] | None) -> bool:
+    """Whether a container runs, and has its restart policy: Docker is slow to update one that runs."""
+    if not found or found["State"]["Status"] != "running":
+        return False
+    return bool(found["HostConfig"]["RestartPolicy"]["Name"] == "unless-stopped")
