@@ -196,7 +196,7 @@ def _checksums_hint(spec: ClusterSpec, nodes: Sequence[str]) -> str:
     steps = "; ".join(_enable_checksums(spec, spec.node(name)) for name in nodes)
     # An incremental backup would take the unchanged pages, without checksums, from an earlier one.
     backup = "; haop backup --full" if "backup" in spec.sidecars else ""
-    return Hint(f"to enable them, with an outage: haop down; {steps}; haop up{backup}", "up")
+    return Hint(f"to enable them, with an outage: haop down; {steps}; haop up", "up") + backup
 
 
 def _enable_checksums(spec: ClusterSpec, node: NodeSpec) -> str:

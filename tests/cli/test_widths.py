@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 import typer
-from rich.console import Console, RenderableType
+from rich.console import Console, Group, RenderableType
 
 from haop.check.results import Check, CheckReport, Outcome
 from haop.cli.app import app
@@ -209,7 +209,7 @@ def test_findings_and_evidence_keep_paths_and_commands_whole() -> None:
     row = Check(check="tables", node="db2", outcome=Outcome.DIFFERENT, evidence=finding.message, hint=finding.hint)
     for what in (
         tables.finding_text(finding),
-        doctor._Findings([(finding.severity, doctor._finding(finding, "it fills the disk", 20))]),
+        Group(*doctor._beside_severities([(finding.severity, doctor._finding(finding, "it fills the disk", 20))])),
         check.check(spec, CheckReport(at=NOW, primary="db1", checks=(row,))),
     ):
         shown = on_screen(what)

@@ -13,7 +13,7 @@ from rich.console import Console
 
 from haop import catalogue
 from haop.backup.config import Archive
-from haop.cli.output import doctor
+from haop.cli.output import doctor, show
 from haop.doctor import fixes
 from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.checks.cluster import CLUSTER
@@ -712,3 +712,14 @@ def test_follower_lists_the_checks_of_a_primary_only_in_json() -> None:
 def test_fix_names_the_file_from_the_current_folder() -> None:
     (finding,) = examined("env-readable", project(env_mode=0o644, folder=Path("my shop-ha"))).findings
     assert finding.hint == "chmod 600 'my shop-ha/.env'"
+
+
+def test_long_command_stays_on_one_line_in_a_pipe(capsys: pytest.CaptureFixture[str]) -> None:
+    change = server(
+        "db1", privileges={"shop": "a superuser"}, bootstrap_role="shop", databases={"shop": "shop", "wiki": "shop"}
+    )
+    examination = judge(change(healthy_facts("local")))
+    show(doctor.result(examination, ()))
+    (finding,) = examination.findings
+    assert "&& haop psql --superuser -d wiki" in str(finding.hint)
+    assert f"fix  {finding.hint}\n" in capsys.readouterr().out

@@ -2,42 +2,20 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from typing import Any
 
-from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
-from rich.table import Table
+from rich.console import Group, RenderableType
 from rich.text import Text
 
-from haop.cli.output import Result, verbatim
+from haop.cli.output import Result, styled, verbatim
 from haop.cli.output.status import STYLES, findings_document
-from haop.cli.screen import screen_width
 from haop.doctor import protection
 from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.examination import Examination, FixResult
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.model.text import one_line
-
-
-@dataclass(frozen=True)
-class _Findings:
-    """The severity of each finding, and its text beside it."""
-
-    rows: Sequence[tuple[Severity, Text]]
-
-    def __rich_console__(self, console: Console, _options: ConsoleOptions) -> RenderResult:
-        if screen_width(console.file):  # as lines, because a cell would cut a command that is wider than it
-            width = max(len(severity) for severity, _ in self.rows) + 1
-            for severity, details in self.rows:
-                first, *more = details.split()
-                yield Text.assemble((f"{severity:{width}}", STYLES[severity]), first)
-                yield from (Text.assemble(" " * width, line) for line in more)
-            return
-        table = Table.grid(padding=(0, 1))
-        for severity, details in self.rows:
-            table.add_row(Text(str(severity), STYLES[severity]), details)
-        yield table
 
 
 def exit_code(examination: Examination) -> int:
@@ -54,11 +32,10 @@ def report(examination: Examination) -> RenderableType:
     why = {diagnosis.code: diagnosis.why for diagnosis in examination.diagnoses}
     width = max((len(finding.code) for finding in examination.findings), default=0)
     rows = [(each.severity, _finding(each, why.pop(each.code, None), width)) for each in examination.findings]
-    findings = [_Findings(rows)] if rows else []
     return Group(
         *map(_answer, protection.answers(examination.facts)),
         Text(),
-        *findings,
+        *_beside_severities(rows),
         _summary(examination),
         *_gaps(examination),
     )
@@ -131,6 +108,15 @@ def _check(diagnosis: Diagnosis) -> dict[str, Any]:
     }
 
 
+def _beside_severities(rows: Sequence[tuple[Severity, Text]]) -> Iterator[Text]:
+    """As lines, because the cell of a table would cut a command that is wider than it."""
+    width = max((len(severity) for severity, _ in rows), default=0) + 1
+    for severity, details in rows:
+        first, *more = details.split()
+        yield Text.assemble((f"{severity:{width}}", STYLES[severity]), first)
+        yield from (Text.assemble(" " * width, line) for line in more)
+
+
 def _finding(finding: Finding, why: str | None, width: int) -> Text:
     """A finding; `why` is given for the first of each code only."""
     text = Text.assemble((f"{finding.code:{width}}  ", "bold"), one_line(finding.message))
@@ -172,5 +158,5 @@ def _plural(count: int, word: str) -> str:
 
 
 def result(examination: Examination, done: Sequence[FixResult]) -> Result:
-    text = [report(examination), *map(verbatim, firewall(examination))]
+    text = [styled(report(examination)), *map(verbatim, firewall(examination))]
     return Result(text, lambda: document(examination, done), exit_code(examination))

@@ -9,7 +9,7 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from haop.cli.output import Result
+from haop.cli.output import Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
@@ -301,7 +301,7 @@ def result(
     is_tolerated = bool(tolerated) and problems <= {*tolerated}
     code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 0 if is_tolerated else 3}.get(assessment.health, 4)
     return Result(
-        [status(spec, without_errors(assessment, (*tolerated, *accepted)))],
+        [styled(status(spec, without_errors(assessment, (*tolerated, *accepted))))],
         lambda: status_document(spec, assessment),
         code,
     )

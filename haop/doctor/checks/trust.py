@@ -72,7 +72,7 @@ def _fewer_rights(facts: Facts, primary: ServerFacts, power: str) -> str:
     return Hint(
         f"create the role {_NEW_ROLE} with the same password: {_ordinary_role(facts, primary, _NEW_ROLE)}; "
         f'then let the application log in as {_NEW_ROLE}; in {facts.path("haop.toml")} set owner = "{_NEW_ROLE}", '
-        f"and in {facts.path('.env')} a new POSTGRES_PASSWORD; then: haop up --yes",
+        f"and one new POSTGRES_PASSWORD in {facts.path('.env')} and for your Compose service; then: haop up --yes",
         "up",
     )
 
