@@ -215,7 +215,7 @@ class Redis(Sidecar):
             listens_on=PORT,
             secrets={PurePosixPath("password"): f"{context.secrets['REDIS_PASSWORD']}\n"},
             volume=Volume(target="/data"),
-            health=HealthCheck(script="redis.sh", arguments=("health",), timeout="3s"),
+            health=HealthCheck(script="redis.sh", arguments=("health",), interval="10s", timeout="3s", retries=2),
         )
 
 
