@@ -86,7 +86,7 @@ advance_slot() {
 
 # Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.
 watch_folder() {  # also stops it when this script has exited
-    # shellcheck disable=SC3013 # dash and BusyBox have -ef, which starts no program
+    # shellcheck disable=SC3013,SC2094 # dash and BusyBox have -ef, which starts no program and writes nothing
     while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running; do sleep 1 >/dev/null 2>&1 7<&-; done 7<"$wal" || true
     kill "$receiver"
 }

@@ -15,14 +15,17 @@ from cryptography import x509
 from haop.cluster.certificate_expiry import not_after
 from haop.docker import examination
 from haop.docker.host_volume import HostVolume
+from haop.engines.streaming import members
 from haop.errors import HaopError
 from haop.guard import probes
 from haop.guard.observations import ClientAccepted, Miss
 from haop.guard.problems import Problems
+from haop.model.config.endpoint import ProxySpec
 from haop.model.status import NoAnswer
 from haop.postgres.connection import Unanswered
 from haop.project import certificates
 from haop.system import package
+from tests.observed import haop_toml
 
 
 def test_guard_samples_certificates_without_large_libraries():
@@ -35,6 +38,13 @@ certificate_expiry.examine(MagicMock())
 print(sorted(sys.modules.keys() & {"cryptography", "jinja2", "rich", "typer"}))
 """
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+
+
+def test_only_nodes_of_an_adopted_service_lack_a_health_check():
+    adopted = haop_toml(endpoint=ProxySpec(service="db"))
+    assert members._health_check(haop_toml())
+    assert members._health_check(adopted) is None
+    assert members._health_check(adopted.as_follower()) is None
 
 
 def test_notifier_loads_no_client_of_the_nodes():

@@ -63,8 +63,8 @@ def restart_policy(facts: Facts) -> Results:
 @_check("health-check", runtime="compose")
 def health_check(facts: Facts) -> Results:
     """A health check that is not haop's. The nodes of an adopted service need none."""
-    accepted = {_HEALTH}
-    if facts.spec.application.shares_machine:
+    accepted: set[tuple[str, ...]] = {_HEALTH}
+    if facts.spec.application.service:
         accepted |= {(), ("NONE",)}
     for name, container in _nodes(facts):
         if isinstance(container, Gap):

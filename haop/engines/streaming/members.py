@@ -332,7 +332,7 @@ def _health_check(spec: ClusterSpec) -> HealthCheck | None:
 
     A check costs more CPU than an idle server. It cannot be rare, because Docker before 25 delays the first one, too.
     """
-    if spec.application.shares_machine:
+    if spec.application.service:  # also on a follower, whose promotion must not outdate the container
         return None
     return HealthCheck(script="health.sh", interval="10s", retries=2, start_period="1h")  # a clone may take long
 
