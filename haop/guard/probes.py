@@ -31,7 +31,6 @@ from haop.postgres.connection import (
     Unanswered,
     classify_sqlstate,
     opened,
-    probe_startup,
     query,
     statement_failure,
 )
@@ -45,8 +44,6 @@ if TYPE_CHECKING:
 _LOG = logging.getLogger(__name__)
 _PROBE_SECONDS = 0.5
 _CONNECT_SECONDS = 5.0
-_LOGIN_SECONDS = 60.0  # between two whole logins, while new connections are asked for their password
-_PROMPT_SECONDS = 0.2  # a server that takes longer to ask gets a whole login
 _STOPS_SECONDS = 0.1  # between two checks for stopped processes of a primary
 _SUSPENDED_SECONDS = 0.5
 # A server that has just failed may be back in a moment, so it is polled quickly at first, and slowly later.
@@ -259,24 +256,19 @@ class Probes:
     def _connect(self, name: str) -> None:
         """Probe with new connections; only a primary, because a standby that refuses them is no reason to act.
 
-        TLS and SCRAM are most of a login's cost, so most probes end when the server asks for the password. Only a
-        whole login counts as a miss, or ends a series of misses.
+        Each probe is a whole login, because new sessions may hang only after their authentication.
         """
-        interval = _CONNECT_SECONDS - _PROMPT_SECONDS
-        pause, login_due = interval, 0.0
+        pause = _CONNECT_SECONDS
         while not self._until.wait(pause):
             if name not in self._primaries:
-                login_due = 0.0
-                continue
-            if time.monotonic() < login_due and asks_for_password(self._cluster, name):
                 continue
             try:
                 try_connect(self._cluster, name)
             except Unanswered as error:
-                pause, login_due = _RETRY_SECONDS, 0.0
+                pause = _RETRY_SECONDS
                 self._publish(Miss(name, time.monotonic(), error.kind, error.message, new_client=True))
             else:
-                pause, login_due = interval, time.monotonic() + _LOGIN_SECONDS
+                pause = _CONNECT_SECONDS
                 self._publish(ClientAccepted(name, time.monotonic()), wake=False)
 
 
@@ -374,15 +366,6 @@ class ProbeConnection:
         except Unanswered:
             self.close()
             raise
-
-
-def asks_for_password(cluster: Cluster, name: str) -> bool:
-    """Whether the server starts a process for a new connection, which reads the role and asks for its password."""
-    if cluster.project.spec.require_tls:  # the server would log a refusal
-        return False
-    login = cluster.accounts.admin
-    response = probe_startup(cluster.runtime.endpoint(name), login.user, login.database, _PROMPT_SECONDS)
-    return response is not None and response.code is None
 
 
 def try_connect(cluster: Cluster, name: str) -> None:

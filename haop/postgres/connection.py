@@ -50,11 +50,9 @@ class Unanswered(ConnectionFailed):
         self.code = code  # SQLSTATE; None if the server sent none
 
 
-def probe_startup(
-    endpoint: Endpoint, user: str, database: str, seconds: float = CONNECT_SECONDS
-) -> StartupResponse | None:
+def probe_startup(endpoint: Endpoint, user: str, database: str) -> StartupResponse | None:
     """The server's response to a startup message; None if no server listens or responds in time."""
-    with suppress(OSError), socket.create_connection((endpoint.host, endpoint.port), timeout=seconds) as sock:
+    with suppress(OSError), socket.create_connection((endpoint.host, endpoint.port), timeout=CONNECT_SECONDS) as sock:
         sock.sendall(startup_message(user, database))
         return parse_startup_response(sock.recv(MAX_RESPONSE_BYTES))
     return None

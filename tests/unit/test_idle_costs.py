@@ -85,15 +85,11 @@ def test_expiry_is_that_of_the_library(tmp_path, monkeypatch, years):
             not_after(content[:length])
 
 
-def test_whole_logins_follow_a_missing_prompt_until_one_succeeds(monkeypatch):
-    silent = Unanswered(NoAnswer.SILENT, "no answer")
-    server = Mock()
-    server.prompt.side_effect = [True, True, False, True]
-    server.login.side_effect = [None, silent, silent, None]
-    monkeypatch.setattr(probes, "asks_for_password", server.prompt)
-    monkeypatch.setattr(probes, "try_connect", server.login)
-    threads = probes.Probes(Mock(), Mock(wait=Mock(side_effect=[False] * 7 + [True])), Problems())
+def test_each_probe_with_a_new_connection_is_a_whole_login(monkeypatch):
+    monkeypatch.setattr(probes, "try_connect", Mock(side_effect=[None, Unanswered(NoAnswer.SILENT, "no answer"), None]))
+    wait = Mock(side_effect=[False, False, False, True])
+    threads = probes.Probes(Mock(), Mock(wait=wait), Problems())
     threads._primaries.add("db1")
     threads._connect("db1")
-    assert [call[0] for call in server.mock_calls] == ["login", *["prompt"] * 3, *["login"] * 3, "prompt"]
-    assert [type(each) for each in threads.drain(0)] == [ClientAccepted, Miss, Miss, ClientAccepted]
+    assert [call.args[0] for call in wait.mock_calls] == [5, 5, 1, 5]
+    assert [type(each) for each in threads.drain(0)] == [ClientAccepted, Miss, ClientAccepted]
