@@ -5,6 +5,7 @@ import ssl
 import subprocess
 import sys
 import tracemalloc
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import PurePosixPath
 from unittest.mock import Mock
@@ -45,6 +46,15 @@ def test_only_nodes_of_an_adopted_service_lack_a_health_check():
     assert members._health_check(haop_toml())
     assert members._health_check(adopted) is None
     assert members._health_check(adopted.as_follower()) is None
+
+
+@pytest.mark.parametrize(
+    ("image", "has_check"),
+    [("postgres", False), ("docker.io/library/postgres:17", False), ("shop/postgres:17", True), ("postgres-x", True)],
+)
+def test_check_of_another_image_is_replaced(image, has_check):
+    spec = haop_toml(endpoint=ProxySpec(service="db"))
+    assert bool(members._health_check(replace(spec, compose=replace(spec.compose, image=image)))) is has_check
 
 
 def test_notifier_loads_no_client_of_the_nodes():

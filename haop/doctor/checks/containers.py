@@ -65,7 +65,7 @@ def health_check(facts: Facts) -> Results:
     """A health check that is not haop's. The nodes of an adopted service need none."""
     accepted: set[tuple[str, ...]] = {_HEALTH}
     if facts.spec.application.service:
-        accepted |= {(), ("NONE",)}
+        accepted.add(())
     for name, container in _nodes(facts):
         if isinstance(container, Gap):
             yield container
