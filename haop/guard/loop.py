@@ -233,9 +233,10 @@ class Guard:
         due = time.monotonic() + TICK_SECONDS
         self._apply_observations(_UNDECIDED_SECONDS if self._is_undecided else TICK_SECONDS)
         self._apply(Tick(now := time.monotonic(), now - due))
-        if due <= now < self._decided_at + _CALM_SECONDS and self._is_calm(now):
-            return
-        self._decided_at = now
+        if now >= due:  # a decision between two ticks must not postpone the check of the endpoints
+            if now < self._decided_at + _CALM_SECONDS and self._is_calm(now):
+                return
+            self._decided_at = now
         # In this order: the stack is paused before its stop counts as decided.
         self._is_undecided = bool(self._stops and not self._view.busy and self._stops.is_undecided(self._view))
         is_stopped = bool(self._stops and self._stops.is_stopped())
