@@ -11,10 +11,14 @@ copy_secrets() {
     done
 }
 
-follow_secrets() {  # one cheap program in each round, unless a file has changed
-    copied=
+follow_secrets() {
+    copied='' found=''
     while sleep 2; do
-        found=$(stat -Lc '%n %i %s %z' "$HAOP_PRIVATE"/* 2>&1) || true
+        if [ "${HAOP_LEADER_KEY:-}" ] || [ ! -L "$HAOP_PRIVATE" ]; then
+            found=$(stat -Lc '%n %i %s %z' "$HAOP_PRIVATE"/* 2>&1) || true
+        elif cd -P "$HAOP_PRIVATE"; then  # apply.sh makes a folder for each version; its name needs no program
+            found=$PWD
+        fi
         if [ "$found" != "$copied" ] && copy_secrets; then copied=$found; fi
         if [ -e "$HAOP_STATE/reload" ]; then reload_primary || log_line WARNING 'SIGHUP has not reached the primary'; fi
     done
@@ -34,6 +38,14 @@ link_clients() {  # every program of PostgreSQL that logs in
     done
 }
 
+# Most health checks run pg_isready. Debian's wrapper in Perl only finds that program, and takes most of a check's CPU.
+link_pg_isready() {
+    program=/usr/lib/postgresql/${PG_MAJOR:-}/bin/pg_isready
+    case $(readlink "$(command -v pg_isready)") in
+        */pg_wrapper) if [ -x "$program" ]; then ln -s "$program" /usr/local/sbin/ || true; fi ;;
+    esac
+}
+
 if [ "$(id -u)" = 0 ]; then
     # A second Compose project of the same files, as for tests, expects its own empty database, not this cluster.
     if [ "${HAOP_PROJECT:-$HAOP_ADOPTED}" != "$HAOP_ADOPTED" ]; then
@@ -45,6 +57,7 @@ if [ "$(id -u)" = 0 ]; then
     chmod 0755 "$HAOP_SECRETS"
     copy_secrets
     link_clients
+    link_pg_isready
     if [ -e /haop-admit ]; then install -m 0644 /haop-admit "$HAOP_SECRETS/admit"; rm /haop-admit; fi
     follow_secrets &
     become 65534:65534 sh "$0"

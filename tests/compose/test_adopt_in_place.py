@@ -42,6 +42,8 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         assert docker("port", f"{stack.name}-db-1") == ""
         for command in (("status",), ("check",), ("psql", "-c", "SELECT FROM orders"), ("adopt", "db")):
             assert (done := haop(*command)).code == 0, done
+        files = ("--env-file", str(stack.project / ".env"), "--file", str(stack.project / "stack/compose.yaml"))
+        docker("compose", *files, "up", "--detach", "--wait")
         assert_up_keeps_the_adoption(haop, stack)
         assert (done := haop("switchover", "--yes")).code == 0, done
         assert stack.sql("INSERT INTO orders VALUES (1001); SHOW cluster_name") == "db2"
@@ -50,6 +52,7 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
             inside = ("exec", "-T", "--user", user, "db")
             assert stack.compose(*inside, "psql", "-U", "postgres", "-Atc", "SELECT count(*) FROM orders") == "1001"
         assert "COPY public.orders" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "postgres")
+        assert "ELF" in stack.compose("exec", "-T", "db", "sh", "-c", 'head -c 4 "$(command -v pg_isready)"')
         stack.compose("pull", "db")
 
         # The user edits compose.yaml and runs `docker compose down --volumes` while the cluster is down.

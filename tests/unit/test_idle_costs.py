@@ -26,6 +26,7 @@ from haop.model.status import NoAnswer
 from haop.postgres.connection import Unanswered
 from haop.project import certificates
 from haop.system import package
+from haop.system.files import shipped
 from tests.observed import haop_toml
 
 
@@ -55,6 +56,42 @@ def test_only_nodes_of_an_adopted_service_lack_a_health_check():
 def test_check_of_another_image_is_replaced(image, has_check):
     spec = haop_toml(endpoint=ProxySpec(service="db"))
     assert bool(members._health_check(replace(spec, compose=replace(spec.compose, image=image)))) is has_check
+
+
+def test_guard_reads_answers_without_charset_detection():
+    program = """
+import io, sys
+from haop.cli import guard_process
+guard_process._omit_charset_detection()
+import requests
+answer = requests.Response()
+answer.raw = io.BytesIO("año".encode())
+print(answer.text == "año", [name for name in sys.modules if name.startswith(("chardet.", "charset_normalizer."))])
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, stderr=subprocess.STDOUT) == "True []\n"
+
+
+@pytest.mark.parametrize(
+    ("leader_key", "change", "calls"),
+    [
+        ("", 'ln -sfn second "$HAOP_PRIVATE"; rm -r "$HOME/first"', "old newer"),
+        ("key", 'echo newer >"$HAOP_PRIVATE/password"', "stat old stat stat newer stat"),
+    ],
+    ids=["one machine", "hosts"],
+)
+def test_endpoint_copies_each_version_of_its_secrets_once(tmp_path, leader_key, change, calls):
+    script = f"""
+mkdir first second; echo old >first/password; echo newer >second/password; ln -s first private
+HOME=$PWD HAOP_PRIVATE=$PWD/private HAOP_STATE=$PWD HAOP_LEADER_KEY={leader_key} round=0
+id() {{ echo 1; }}
+. "$0"
+sleep() {{ round=$((round + 1)); if [ $round = 3 ]; then {change}; fi; [ $round -le 4 ]; }}
+stat() {{ echo stat >&3; command stat "$@"; }}
+copy_secrets() {{ cat "$HAOP_PRIVATE/password"; }}
+follow_secrets 3>&1
+"""
+    argv = ["sh", "-euc", script, str(shipped("templates") / "endpoint/container.sh")]
+    assert subprocess.check_output(argv, cwd=tmp_path, text=True).split() == calls.split()
 
 
 def test_notifier_loads_no_client_of_the_nodes():
