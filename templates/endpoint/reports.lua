@@ -61,7 +61,7 @@ local function ask(node, number)
         node.pipe, node.heard_at = open_pipe(number), now()
     end
     if not node.pipe or node.asked_at or (node.role == "gone" and not is_new) then return end
-    if node.role ~= "gone" then node.pipe:write("EXECUTE report \\g ", PREFIX, number, "\n") end
+    if node.role ~= "gone" then node.pipe:write("EXECUTE report \\g " .. PREFIX .. number .. "\n") end
     node.asked, node.asked_at = rounds, now()
 end
 
