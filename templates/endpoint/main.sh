@@ -9,6 +9,8 @@ serve() {
     done
     if [ "$in_container" ]; then remedy="run haop up"; else remedy='install its package'; fi
     if [ ! -x "$1" ]; then log_line FATAL "haproxy is missing: $remedy" >&2; exit 78; fi
+    # With a short time slice HAProxy need not wait for a backend that exits. It needs Linux 6.12 and util-linux 2.41.
+    chrt --other --sched-runtime 100000 --pid 0 "$$" >/dev/null 2>&1 || true
     mkdir -p "$HAOP_STATE"
     end_watchers
     rm -f "$HAOP_STATE"/*
