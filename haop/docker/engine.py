@@ -24,6 +24,7 @@ from requests import Response
 from urllib3.exceptions import ReadTimeoutError
 
 from haop.docker import clients, port_errors
+from haop.docker.socket_client import SocketClient
 from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
 from haop.model.hint import only_up
 from haop.system.clock import SYSTEM_CLOCK, Clock
@@ -75,7 +76,11 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
         if not at:
             _require_local(address)
         _check_socket(address)
-        client = docker.APIClient(**parameters, version="auto", timeout=seconds)
+        client: APIClient
+        if not at and (path := address.partition("unix://")[2]):  # through SSH each connection would cost a round trip
+            client = SocketClient(path, **parameters, version="auto", timeout=seconds)
+        else:
+            client = docker.APIClient(**parameters, version="auto", timeout=seconds)
         clients.register(client)
         # A socket needs no proxy and no .netrc. The search for them takes a quarter of each request.
         client.trust_env = not client.base_url.startswith("http+docker://")
