@@ -159,6 +159,10 @@ restored() {  # a restored cluster takes over this repository; offsite.sh starts
     if [ -e "$repository/fetching" ]; then rm "$repository/fetching"; fi
 }
 
+print_labelled() {  # a word, a file: prints each line after that word. Most files are missing, and cost no process
+    if [ -s "$2" ]; then sed "s/^/$1 /" "$2" 2>/dev/null || true; fi
+}
+
 health() {
     # While a backup is taken, the service does not update the file "current".
     if [ -z "${1:-}" ] && [ "$(find "$repository/current" -mmin +1 2>/dev/null)" ]; then is_current || true; fi
@@ -171,14 +175,15 @@ health() {
         stat -c 'current %Y' "$repository/current"
     fi
     echo "restorable $(newest_restorable)"
-    if [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi
-    for name in failed untried; do sed "s/^/$name /" "$repository/$name" 2>/dev/null || true; done
-    sed 's/^/conflict /' "$conflict" 2>/dev/null || true
+    if [ -e "$repository/anew" ] && [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi
+    for name in failed untried; do print_labelled "$name" "$repository/$name"; done
+    print_labelled conflict "$conflict"
     for folder in "$repository"/displaced/*; do if [ -d "$folder" ]; then echo "displaced ${folder##*/}"; fi; done
-    sed 's/^/copied /' "$repository/offsite.copied" 2>/dev/null || true
-    sed 's/^/elsewhere /' "$repository/offsite.backups" 2>/dev/null || true
-    sed 's/^/rival /' "$repository/offsite.rival" 2>/dev/null || true
-    cat "$repository"/offsite.failed-* 2>/dev/null | sort -n | head -n 1 | sed 's/^/uncopied /'
+    print_labelled copied "$repository/offsite.copied"
+    print_labelled elsewhere "$repository/offsite.backups"
+    print_labelled rival "$repository/offsite.rival"
+    set -- "$repository"/offsite.failed-*
+    if [ -e "$1" ]; then cat "$@" 2>/dev/null | sort -n | head -n 1 | sed 's/^/uncopied /'; fi
     df -Pk "$repository" | awk 'NR == 2 { print "free", $4, $2 }'
 }
 
