@@ -44,8 +44,10 @@ class AdoptionFeature(Feature):
         adopted_volume.relabel(cluster)
         adopted_volume.require_own_files(cluster)
 
-    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+    def beside_after_up(self, cluster: Cluster) -> None:
         adopted_volume.write_note(cluster)
+
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
         if not cluster.project.spec.application.service:
             return
         from haop.adoption import passwords, service

@@ -34,7 +34,10 @@ def health(cluster: Cluster, name: str | None = None) -> Health:
     """
     services = BackupService.all_of(cluster)
     service = next((each for each in services if each.name == name), services[0])
-    found = repository.parse_health(service.run("health").splitlines())
+    answers = {} if cluster.backup_answers is None else cluster.backup_answers
+    if service.name not in answers:
+        answers[service.name] = service.run("health")
+    found = repository.parse_health(answers[service.name].splitlines())
     if Offsite.name in cluster.project.spec.sidecars:
         return found
     return replace(

@@ -3,6 +3,7 @@
 Each hook imports what it needs: `haop status` loads this module also for a cluster without backups.
 """
 
+import logging
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -30,6 +31,7 @@ from haop.system.progress import Progress
 if TYPE_CHECKING:
     from haop.backup.repository import Health
 
+_LOG = logging.getLogger(__name__)
 _MAX_ARCHIVE_DELAY = timedelta(minutes=2)
 _MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has at least one a day
 _MAX_OFFSITE_DELAY = timedelta(minutes=15)
@@ -56,11 +58,13 @@ class BackupFeature(Feature):
 
         folder.check_on_host(cluster)
 
+    def beside_after_up(self, cluster: Cluster) -> None:
+        for name in archives(cluster.project.spec.sidecars):
+            _renew_passwords(cluster, name)
+
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         from haop.backup.recovery import discard_staged_copy  # noqa: PLC0415 - see above
 
-        for name in archives(cluster.project.spec.sidecars):
-            _renew_passwords(cluster, name, progress)
         discard_staged_copy(cluster, progress)
 
     def after_replacement(
@@ -72,6 +76,7 @@ class BackupFeature(Feature):
             ending.resume_archive(cluster, progress, is_other_cluster=replaced.is_other_cluster)
             if Task.START not in replaced.tasks:
                 ending.await_archive(cluster)
+                self.beside_after_up(cluster)
                 self.after_up(cluster, progress)
         elif task is Task.BACKUP and Archive.name in cluster.project.spec.sidecars:
             ending.take_first_backup(cluster, progress)
@@ -160,7 +165,7 @@ def _without_last_turn(found: "Health", promoted_at: datetime) -> "Health":
     return replace(found, newest=None)
 
 
-def _renew_passwords(cluster: Cluster, name: str, progress: Progress) -> None:
+def _renew_passwords(cluster: Cluster, name: str) -> None:
     """Renew the container's copy: the servers refuse old passwords at once, and its restart may be declined."""
     if not cluster.deployment.in_containers:
         return
@@ -168,8 +173,8 @@ def _renew_passwords(cluster: Cluster, name: str, progress: Progress) -> None:
         cluster.runtime.containers(name).execute(name, "sh", "/etc/haop/backup.sh", "passwords", user="root")
     except HaopError as error:
         if cluster.runtime.state(name).state is State.RUNNING:  # one that starts copies them by itself
-            with progress.step(f"give {name} the passwords") as note:
-                note(f"failed: {error.message}; if they have changed: haop restart {name}")
+            advice = f"if they have changed: haop restart {name}"
+            _LOG.warning("cannot give %s the passwords: %s; %s", name, error.message, advice)
 
 
 def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:

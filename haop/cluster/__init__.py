@@ -37,6 +37,8 @@ class Cluster:
     accounts: Accounts
     runtime: Runtime
     engine: Engine
+    # For one examination, whose parts then ask each backup service once: the answers, by its name.
+    backup_answers: dict[str, str] | None = None
 
     @classmethod
     def of(cls, project: Project, *, exposed: bool = False, secrets: Secrets | None = None) -> "Cluster":

@@ -48,6 +48,9 @@ class Feature:
     def clean_up(self, cluster: Cluster) -> None:
         """Remove the leftovers of an interrupted command; `haop up` has repaired the cluster."""
 
+    def beside_after_up(self, cluster: Cluster) -> None:
+        """Called in a thread during all `after_up` hooks, for a short script that none of them needs."""
+
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """Called once replication is verified, before services are restarted for a changed `haop.toml`."""
 

@@ -107,14 +107,20 @@ class Compose:
             return self._hashes()
 
     def _hashes(self) -> dict[str, str]:
-        contents = []
+        contents = self._contents()
+        if contents and self._hashed and self._hashed[0] == contents:
+            return self._hashed[1]
+        with _without_env_values():
+            output = run((*self._argv, "config", "--hash", "*"), environment=_environment() | self._engine).stdout
+        hashes = dict(line.split() for line in output.splitlines() if line.strip())
+        if contents == self._contents():  # another thread may have written them meanwhile
+            self._hashed = contents, hashes
+        return hashes
+
+    def _contents(self) -> list[bytes]:
         with suppress(OSError):  # Compose reports it
-            contents = [file.read_bytes() for file in self._files]
-        if not (contents and self._hashed and self._hashed[0] == contents):
-            with _without_env_values():
-                output = run((*self._argv, "config", "--hash", "*"), environment=_environment() | self._engine).stdout
-            self._hashed = contents, dict(line.split() for line in output.splitlines() if line.strip())
-        return self._hashed[1]
+            return [file.read_bytes() for file in self._files]
+        return []
 
 
 def pull(image: str, engine: str | None, report: Callable[[str], None]) -> None:

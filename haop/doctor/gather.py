@@ -5,6 +5,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, TypeAlias, TypeVar
 
@@ -52,19 +53,21 @@ def gather(project: Project) -> Facts:
     if isinstance(cluster, Gap):
         return _without_cluster(project, cluster)
     with cluster.accounts.sessions.reusing():
-        return _with_cluster(project, cluster)
+        return _with_cluster(project, replace(cluster, backup_answers={}))
 
 
 def _with_cluster(project: Project, cluster: Cluster) -> Facts:
-    assessment = _attempt(lambda: status.observe(cluster))
-    if isinstance(assessment, Gap):
-        examining = in_background(partial(_unobserved_nodes, cluster, assessment), name="nodes")
-    else:
-        examining = in_background(partial(_observed_nodes, cluster, assessment.status), name="nodes")
-    protection = in_background(partial(gather_protection.examine, project, cluster), name="protection")
+    cluster.runtime.begin_check()
+    observing = in_background(lambda: _attempt(lambda: status.observe(cluster)), name="status")
+    examining = in_background(lambda: _examine_nodes(cluster, observing.result()), name="nodes")
+    if project.spec.hosts:  # it finds the silent ones, for which the other parts then need not wait
+        observing.result()
     refusal = _refusal(cluster)
     folder = gather_project.examine(project, cluster, cluster.secrets, refusal=refusal)
     machine = _examine_machine(project, cluster, is_usable=refusal is None)
+    certificates = certificate_expiry.examine(cluster)
+    assessment = observing.result()
+    protection = gather_protection.examine(project, cluster)
     nodes = examining.result()
     return Facts(
         spec=project.spec,
@@ -80,13 +83,13 @@ def _with_cluster(project: Project, cluster: Cluster) -> Facts:
         patroni=gather_hosts.patroni(cluster),
         node_probes=_with_one_reason(gather_hosts.node_probes(cluster), nodes.servers),
         firewall=gather_hosts.firewall_rules(cluster),
-        certificates=_with_one_reason(certificate_expiry.examine(cluster), nodes.servers),
+        certificates=_with_one_reason(certificates, nodes.servers),
         pooler=_attempt(lambda: pooler.version(cluster)),
         orphans=_attempt(lambda: tuple(cluster.runtime.orphans())),
         unreplicated=nodes.unreplicated,
         stale=nodes.stale,
         history=trends.read(project),
-        protection=protection.result(),
+        protection=protection,
     )
 
 
@@ -113,14 +116,20 @@ def _without_cluster(project: Project, gap: Gap) -> Facts:
     )
 
 
+def _examine_nodes(cluster: Cluster, assessment: status.Assessment | Gap) -> _Nodes:
+    if isinstance(assessment, Gap):
+        return _unobserved_nodes(cluster, assessment)
+    return _observed_nodes(cluster, assessment.status)
+
+
 def _observed_nodes(cluster: Cluster, observed: ClusterStatus) -> _Nodes:
     of_runtime = in_background(partial(_disks_and_containers, cluster), name="containers")
+    stale = in_background(partial(_stale, cluster, observed), name="searches")
     servers = _in_parallel(observed.nodes, partial(_server, cluster))
     stale_primaries = {node.name: _has_primary_data(cluster, node) for node in observed.nodes if _is_stopped(node)}
-    stale = _stale(cluster) if observed.primary else {}
     unreplicated = _unreplicated(cluster, observed)
     disks, containers = of_runtime.result()
-    return _Nodes(servers, stale_primaries, disks, containers, unreplicated, stale)
+    return _Nodes(servers, stale_primaries, disks, containers, unreplicated, stale.result())
 
 
 def _disks_and_containers(cluster: Cluster) -> tuple[DiskResults, ContainerResults]:
@@ -161,7 +170,9 @@ def _unreplicated(cluster: Cluster, observed: ClusterStatus) -> tuple[Finding, .
     return tuple(for_doctor(cluster.project.spec, found))
 
 
-def _stale(cluster: Cluster) -> Mapping[str, str | Gap]:
+def _stale(cluster: Cluster, observed: ClusterStatus) -> Mapping[str, str | Gap]:
+    if not observed.primary:
+        return {}
     found = _attempt(lambda: stored_results.stale(cluster))
     return {"": found} if isinstance(found, Gap) else found
 

@@ -75,6 +75,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
             if not (service.supervises or service.is_guest):
                 cluster.runtime.start(service)
         for feature in features(of_follower=True):
+            feature.beside_after_up(cluster)
             feature.after_up(cluster, progress)
         with progress.step(f"wait for {name} to stream"):
             await_contact(project, is_settled)

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
+from importlib import import_module
 from typing import TypeAlias
 
 from haop.cluster import Cluster, disks, orphans
@@ -21,6 +22,7 @@ from haop.operations.apply import apply, confirm
 from haop.project import claims, guard_hold, intent, replacement
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
+from haop.system.alongside import alongside
 from haop.system.progress import Progress
 
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.
@@ -60,6 +62,7 @@ def up(
         NoPrimary: no node may start as the primary, or two did.
         DeadlineExceeded: a step took too long; the next `haop up` continues from there.
     """
+    cluster.runtime.begin_check()
     replaced = replacement.pending(cluster.project)
     declarations = declarations and not (replaced and replacement.Task.DECLARATIONS in replaced.tasks)
     if declarations:
@@ -118,7 +121,7 @@ def _up(
     hooks = _hooks(is_archive_late=bool(replaced and replacement.Task.ARCHIVE in replaced.tasks))
     for feature in features():
         feature.before_up(cluster)
-    cluster.runtime.check(cluster.settings())
+    _check_runtime(cluster)
     sizing.require_memory(cluster.project.spec)
     services = _services(cluster, hooks)
     engine.check(services)
@@ -143,8 +146,7 @@ def _up(
                 orphans.remove(cluster, orphan_names, progress)
                 outcome.detail += f"; removed {', '.join(orphan_names)}"
             engine.record_hosts(forget_silent=prune)
-            for feature in hooks:
-                feature.after_up(cluster, progress)
+            _run_after_up(cluster, hooks, progress)
         # Warnings leave the health, and with it the exit code, as it is.
         warnings = _restart_outdated(cluster, outdated, progress, consent, renews_routes=_renews_routes(cluster))
         if not warnings:
@@ -169,6 +171,18 @@ def require_unedited_stack(cluster: Cluster) -> None:
     """Refuse at once what `apply` would refuse."""
     if not cluster.project.is_applied:
         render.check(cluster.project, cluster.stack())
+
+
+def _check_runtime(cluster: Cluster) -> None:
+    settings = cluster.settings()
+    with alongside(partial(import_module, "haop.project.certificates")):  # for the services; the check mostly waits
+        cluster.runtime.check(settings)
+
+
+def _run_after_up(cluster: Cluster, hooks: Sequence[Feature], progress: Progress) -> None:
+    with alongside(*(partial(feature.beside_after_up, cluster) for feature in hooks)):
+        for feature in hooks:
+            feature.after_up(cluster, progress)
 
 
 def _is_allowed(cluster: Cluster, consent: Consent, plan: Sequence[str]) -> bool:

@@ -30,6 +30,11 @@ _NEW_SESSION = "SELECT name, pg_catalog.current_setting(name) FROM pg_catalog.pg
 _REQUIRED_SETTINGS = ("client_encoding", "default_transaction_isolation", "event_triggers", "role", "statement_timeout")
 
 
+def is_stale(connection: BoundedConnection) -> bool:
+    """Whether `reload_stale` may have something to do. It needs no new session."""
+    return bool(connection.execute(query("stale")).fetchall()[0][1])
+
+
 def reload_stale(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
     """Reload a server's configuration if its files have changed since the last load; returns the changed settings.
 

@@ -3,6 +3,7 @@
 import io
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -13,6 +14,11 @@ _UP_TO_VALUE = re.compile(r"[^=]*=(?:[ \t]+(?=[^\s#]))?")
 
 def values(text: str) -> dict[str, str]:
     """By key; the last assignment counts, and no variable is expanded."""
+    return dict(_values(text))
+
+
+@lru_cache(maxsize=2)  # a command asks for the folder's and the applied ones some twenty times
+def _values(text: str) -> dict[str, str]:
     found = {each.key: each.value for each in _bindings(text)}
     return {key: value for key, value in found.items() if key and value is not None}
 

@@ -46,6 +46,10 @@ class Runtime(Protocol):
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
         """The address of a node for haop's host, or for its peers."""
 
+    def begin_check(self) -> None:
+        """Start the slow queries of `check` and `create` in the background. Changes nothing, and never raises."""
+        return
+
     def check(self, settings: str) -> None:
         """Refuse a configuration that could not start: a port in use, settings that PostgreSQL rejects."""
 

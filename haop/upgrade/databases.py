@@ -11,6 +11,7 @@ import psycopg
 from haop.agent import maintenance
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, NoPrimary, Refused
+from haop.model.service import Endpoint
 from haop.model.settings import OF_RESULTS
 from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
 
@@ -137,19 +138,24 @@ def primary(cluster: Cluster, database: str = maintenance.DATABASE) -> AbstractC
     Raises:
         NoPrimary: there is none.
     """
-    return _connected(cluster, replace(cluster.accounts.admin, database=database))
+    login = replace(cluster.accounts.admin, database=database)
+    return connected(_primary_endpoint(cluster), login, answer_seconds=_LONG_SECONDS)
 
 
-def _connected(cluster: Cluster, login: Login) -> AbstractContextManager[BoundedConnection]:
+def _primary_endpoint(cluster: Cluster) -> Endpoint:
     if not (node := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
-    return connected(node.endpoint, login, answer_seconds=_LONG_SECONDS)
+    return node.endpoint
+
+
+def session(cluster: Cluster, login: Login) -> AbstractContextManager[BoundedConnection]:
+    """A session on the primary that can read any name. A statement with such a name needs `run`."""
+    return _session_at(_primary_endpoint(cluster), login)
 
 
 @contextmanager
-def session(cluster: Cluster, login: Login) -> Iterator[BoundedConnection]:
-    """A session on the primary that can read any name. A statement with such a name needs `run`."""
-    with _connected(cluster, login) as link:
+def _session_at(endpoint: Endpoint, login: Login) -> Iterator[BoundedConnection]:
+    with connected(endpoint, login, answer_seconds=_LONG_SECONDS) as link:
         link.accept_any_bytes()
         yield link
 
@@ -166,7 +172,11 @@ def names(cluster: Cluster) -> list[str]:
     Raises:
         Refused: the name of one is not UTF-8, so that haop cannot connect to it.
     """
-    with session(cluster, cluster.accounts.admin) as link:
+    return _names_at(_primary_endpoint(cluster), cluster.accounts.admin)
+
+
+def _names_at(endpoint: Endpoint, admin: Login) -> list[str]:
+    with _session_at(endpoint, admin) as link:
         found = [name for (name,) in link.execute(_OPEN_DATABASES)]
     if odd := [name for name in found if re.search("[\udc80-\udcff]", name)]:
         raise Refused(f"the name of the database {odd[0]!a} is not UTF-8", hint="ALTER DATABASE ... RENAME TO ...")
@@ -174,8 +184,9 @@ def names(cluster: Cluster) -> list[str]:
 
 
 def each_database(cluster: Cluster) -> Iterator[tuple[str, BoundedConnection]]:
-    for name in names(cluster):
-        with session(cluster, replace(cluster.accounts.admin, database=name)) as link:
+    endpoint, admin = _primary_endpoint(cluster), cluster.accounts.admin
+    for name in _names_at(endpoint, admin):
+        with _session_at(endpoint, replace(admin, database=name)) as link:
             yield name, link
 
 

@@ -2,8 +2,10 @@
 
 from collections import Counter
 
+from haop.docker import containers as docker_containers
 from haop.docker import temporary
 from haop.docker.containers import Containers
+from haop.docker.engine import run_inside
 from haop.runtimes.compose.bundle import APPLY
 from tests.compose.application import Stack
 
@@ -31,3 +33,21 @@ def test_adoption_applies_twice_and_runs_three_temporary_containers(haop, folder
 
         assert (done := haop("up")).code == 0, done
         assert started.count(APPLY) == 2
+
+
+def test_doctor_and_an_idle_up_ask_the_backup_service_once(haop, folder, monkeypatch):
+    commands = Counter()
+
+    def counting_run(client, container, argv, **options):
+        commands[argv[-1]] += 1
+        return run_inside(client, container, argv, **options)
+
+    variables = "POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret"
+    with Stack(folder, 17, *variables).running() as stack:
+        assert (done := stack.adopt(haop, "--backup", str(folder / "backups"))).code == 0, done
+        monkeypatch.setattr(docker_containers, "run_inside", counting_run)
+        assert "dropped table" in (done := haop("doctor")).out, done
+        assert commands.pop("health") == 1
+
+        assert (done := haop("up")).code == 0, done
+        assert (commands["health"], commands["passwords"], commands["note"]) == (1, 1, 1)

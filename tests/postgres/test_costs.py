@@ -47,7 +47,7 @@ def test_status(shop: Cluster) -> None:
 
 
 @pytest.mark.runtimes("compose")
-@pytest.mark.parametrize(("command", "logins"), [("up", 12), ("doctor", 15)])
+@pytest.mark.parametrize(("command", "logins"), [("up", 8), ("doctor", 15)])
 def test_command_with_nothing_to_do(shop: Cluster, command: str, logins: int) -> None:
     reloading = 1.1  # a file counts as changed until a reload in a later second
     SYSTEM_CLOCK.sleep(reloading)

@@ -73,7 +73,7 @@ def up(
     defer_collection()
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
-    from haop.cli.output import restore, status
+    from haop.cli.output import status
     from haop.operations import heal
     from haop.operations.up import up as operation
 
@@ -100,6 +100,7 @@ def up(
         return
     if from_backup:
         from haop.backup.request import up_from_backup
+        from haop.cli.output import restore
 
         cluster, assessment = up_from_backup(
             cluster, request, terminal, lambda recovery: show(restore.recovered(recovery, err=as_json)), prune=prune

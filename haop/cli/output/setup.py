@@ -3,15 +3,18 @@
 from collections.abc import Iterator
 from pathlib import Path
 from shlex import quote
+from typing import TYPE_CHECKING
 
 from rich.text import Text
 
 from haop.cli.output import Part, Result, styled, verbatim
 from haop.model.text import escape_controls
 from haop.operations.init import ALLOW_REMARK, InitResult
-from haop.operations.join import Joined
 from haop.operations.render import Rendering, summary
 from haop.project import Project
+
+if TYPE_CHECKING:  # `haop up` loads this module
+    from haop.operations.join import Joined
 
 
 def initialised(done: InitResult, directory: Path) -> Result:
@@ -42,7 +45,7 @@ def git_clean_warning(project: Project) -> Iterator[Part]:
         yield styled(f"  hint: {hint}", "dim", err=True)
 
 
-def joined(done: Joined, working_folder: Path) -> Result:
+def joined(done: "Joined", working_folder: Path) -> Result:
     root, spec = done.project.root, done.project.spec
     if service := spec.hosts and spec.application.service:
         return Result(

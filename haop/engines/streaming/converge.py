@@ -132,8 +132,9 @@ class _Converging:
 
     def complete(self, plan: Plan) -> None:
         project = self.members.project
-        primary_setup.restore_access(self.members)
-        self.await_primary()
+        if any(isinstance(node, Unreachable) for node in self.members.observe().nodes):
+            primary_setup.restore_access(self.members)
+            self.await_primary()
         with guard_hold.hold(project):  # both would spoil a promotion
             self.require_one_primary()
             recovery.repoint_standbys(self.members)
@@ -260,7 +261,7 @@ class _Converging:
             observed = self.await_streaming(standbys)
             sync_standbys.restore(self.members)
             restart.reload(self.members, observed)
-        restart.unblock(self.members, self.progress)
+        restart.unblock(self.members, observed, self.progress)
         observed = self.await_streaming(standbys)  # some may have been restarted
         self.skipped |= {node.name for node in observed.standbys} - {node.name for node in observed.replaying}
         with self.progress.step(f"verify: every standby replays a token written on the primary{self.skipped_suffix()}"):

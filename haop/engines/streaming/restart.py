@@ -32,14 +32,14 @@ def pending(members: Members, outdated: Collection[str] = ()) -> Restarts:
 def reload(members: Members, observed: ClusterStatus) -> None:
     """Reload every server whose configuration files have changed since it read them."""
     admin = members.accounts.admin
-    changed = Restarts(settings={n.name: settings.reload_stale(n.endpoint, admin) for n in observed.reachable})
+    stale = [node for node in observed.reachable if _is_stale(members, node.name)]
+    changed = Restarts(settings={node.name: settings.reload_stale(node.endpoint, admin) for node in stale})
     if changed:
         record(members.project, "reload settings", "; ".join(changed.summary()))
 
 
-def unblock(members: Members, progress: Progress) -> None:
+def unblock(members: Members, observed: ClusterStatus, progress: Progress) -> None:
     """Restart standbys whose replay is paused because a setting is lower than on the primary."""
-    observed = members.observe()
     for standby in observed.standbys:
         changes = _pending_on(members, standby.name)
         if any(each.raised for each in changes) and settings.replay_paused(standby.endpoint, members.accounts.admin):
@@ -194,3 +194,8 @@ def _primary(members: Members) -> str:
 def _pending_on(members: Members, name: str) -> tuple[Pending, ...]:
     with members.connected(name) as connection:
         return settings.read_pending(connection)
+
+
+def _is_stale(members: Members, name: str) -> bool:
+    with members.connected(name) as connection:
+        return settings.is_stale(connection)

@@ -17,7 +17,6 @@ from haop.postgres.log import rejected_settings
 from haop.project import CONFIG, Project
 from haop.runtimes.base import Step
 from haop.runtimes.local import processes
-from haop.system.alongside import alongside
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -61,19 +60,12 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
     Raises:
         Refused: with the reason.
     """
-    from haop.docker.compose import check_version  # noqa: PLC0415 - imports Docker's library, which is slow
-    from haop.docker.engine import require_capable  # noqa: PLC0415 - the same
-
-    require_capable(containers.client)
-    with alongside(check_version):
-        _check_stack(project, containers, identity, settings)
-
-
-def _check_stack(project: Project, containers: "Containers", identity: str, settings: str) -> None:
-    from haop.docker.orphans import former_name  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.docker.engine import require_capable  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.docker.orphans import former_name  # noqa: PLC0415 - the same
     from haop.docker.volumes import check_adopted  # noqa: PLC0415 - the same
 
     spec = project.spec
+    require_capable(containers.client)
     wanted = {f"{name}.{key}": path for name, each in spec.sidecars.items() for key, path in each.folders.items()}
     for key, folder in {"compose.init_scripts": spec.compose.init_scripts, **wanted}.items():
         if folder and not (project.root / folder).is_dir():

@@ -49,7 +49,6 @@ from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
 from haop.runtimes.names import is_node
-from haop.system.alongside import alongside
 from haop.system.tolerance import tolerated
 
 _HOST, _PORT = "127.0.0.1", 5432
@@ -193,12 +192,16 @@ class ComposeRuntime(Runtime):
         endpoints |= {LINK: LINK_ADDRESS} if self._spec.has_link else {}
         return rendering.compose(self.stack.project, services(), endpoints, environment)
 
+    def begin_check(self) -> None:
+        self.stack.ask_compose()
+
     def check(self, settings: str) -> None:
         """Refuse an unusable Docker, and names, volumes or ports that are in use."""
         from haop.runtimes.compose import preflight  # noqa: PLC0415 - only needed before a start
 
-        with alongside(self.stack.prepare_hashes):
-            preflight.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
+        version = self.stack.ask_compose()
+        preflight.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
+        version.result()
 
     def check_image(self) -> None:
         """Also refuses a version that the running containers were not created for."""

@@ -3,6 +3,7 @@
 import json
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from datetime import datetime
 from functools import cached_property
@@ -10,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from haop.docker import definitions, images, keepers
-from haop.docker.compose import Compose
+from haop.docker.compose import Compose, check_version
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
@@ -25,6 +26,7 @@ from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
 from haop.system import mirror, state_file
+from haop.system.waiting import in_background
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -325,6 +327,7 @@ class Stack:
         self.identity = identity
         home.attach_mirror(project)
         self.data = PurePosixPath(project.spec.layout.data)
+        self._version_check: Future[None] | None = None
 
     @cached_property
     def containers(self) -> "Containers":
@@ -347,8 +350,16 @@ class Stack:
     def compose(self) -> Compose:
         return Compose(self.project.stack / "compose.yaml", applied.env_path(self.project))
 
-    def prepare_hashes(self) -> None:
-        """Ask Compose early. Its answer counts only while its files stay the same, as they mostly do."""
+    def ask_compose(self) -> Future[None]:
+        """Ask for its hashes and its version in the background; again only after a refusal. Returns that check."""
+        check = self._version_check
+        if check is None or (check.done() and check.exception()):
+            in_background(self._prepare_hashes, name="hashes")
+            check = self._version_check = in_background(check_version, name="version")
+        return check
+
+    def _prepare_hashes(self) -> None:
+        """The answer counts only while the files stay the same, as they mostly do."""
         with suppress(HaopError, OSError):  # the next call reports it
             if bundle.is_written(self.project) and not self.project.edits:
                 self.compose.hashes()
