@@ -1,6 +1,8 @@
 """Calls that run while a block does."""
 
+import signal
 import threading
+import time
 
 import pytest
 
@@ -28,3 +30,21 @@ def test_interrupted_block_awaits_the_calls_and_keeps_its_own_error():
     with pytest.raises(KeyboardInterrupt), alongside(fail, lambda: done.append(interrupted.wait(60))):
         interrupt()
     assert done == [True]
+
+
+def test_ctrl_c_after_the_block_awaits_the_calls():
+    done = []
+
+    def call():
+        time.sleep(0.1)  # for the block to end
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+        time.sleep(0.1)
+        done.append("call")
+
+    before = signal.signal(signal.SIGUSR1, signal.default_int_handler)  # a background job ignores SIGINT
+    try:
+        with pytest.raises(KeyboardInterrupt), alongside(call):
+            done.append("block")
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert done == ["block", "call"]
