@@ -109,9 +109,8 @@ def rehearse(cluster: Cluster, state: Record, client: ClientContainer) -> None:
     node, services = spec.nodes[1].name, cluster.services()
     containers = runtime.containers(node)
     containers.files.put(node, _ROOT, packed({PurePosixPath("haop-rehearsal"): ""}))
-    with alongside(lambda: runtime.start(services[node])):  # first, because its initdb takes longest
+    with alongside(lambda: runtime.start(services[node]), client.get):  # first, because initdb takes longest
         running.provide_service(cluster)
-    with alongside(client.get):
         if state.override:
             host = endpoint = _second_endpoint(spec)
             application.run_beside(state.override, host, cluster.project.state)

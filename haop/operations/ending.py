@@ -35,7 +35,10 @@ def prepare(cluster: Cluster, progress: Progress) -> Replacement | None:
 
 
 def begin_archive(cluster: Cluster, record: Replacement) -> None:
-    """Let the archive of an adopted database start while the standbys do. `complete` waits for it."""
+    """Let the archive of an adopted database start while the guard does. `complete` waits for it.
+
+    Call it after the clones: its first backup would read the whole primary at the same time as they do.
+    """
     is_first = record.by == replacement.ADOPT and not (record.are_older or record.is_other_cluster)
     if is_first and {Task.START, Task.ARCHIVE} <= {*record.tasks} and cluster.engine.observe().primary:
         with suppress(HaopError, OSError):  # it is tried again in its turn

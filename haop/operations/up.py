@@ -137,8 +137,6 @@ def _up(
                     feature.before_start(cluster, orphan_names)
                 outcome = recorded.enter_context(audited(cluster.project, "up"))
                 recorded.enter_context(disks.explain_disk_full(cluster))
-                if replaced:
-                    ending.begin_archive(cluster, replaced)
                 outcome.detail = _converge(cluster, services, progress, accept_loss=accept_loss)
             confirm(cluster)
             _clean_up(cluster, progress)
@@ -146,6 +144,8 @@ def _up(
                 orphans.remove(cluster, orphan_names, progress)
                 outcome.detail += f"; removed {', '.join(orphan_names)}"
             engine.record_hosts(forget_silent=prune)
+            if replaced:
+                ending.begin_archive(cluster, replaced)
             _run_after_up(cluster, hooks, progress)
         # Warnings leave the health, and with it the exit code, as it is.
         warnings = _restart_outdated(cluster, outdated, progress, consent, renews_routes=_renews_routes(cluster))

@@ -27,7 +27,8 @@ def test_adoption_applies_twice_and_runs_three_temporary_containers(haop, folder
     with Stack(folder, 17, *variables).running() as stack, monkeypatch.context() as patch:
         patch.setattr(temporary, "create", counting_create)
         patch.setattr(Containers, "start", counting_start)
-        assert (done := stack.adopt(haop)).code == 0, done
+        assert (done := stack.adopt(haop, "--backup", str(folder / "backups"))).code == 0, done
+        assert "db2" not in started[started.index("backup") :]  # the first backup must not compete with the clone
         assert programs == {"sleep": 1, "sh": 2}  # the client; the copy of HAProxy, and the move
         assert started.count(APPLY) == 2  # the configuration, and the final record
 
