@@ -14,6 +14,7 @@ assert(io.open(FOLDER .. PREFIX .. "nodes.pipe", "r+")):close()
 
 local function note_report(node, line)
     local was = node.role
+    updated_at = nil -- a client that polls must not be admitted by a decision from before this report
     node.line, node.answered, node.asked_at, node.heard_at = line, node.asked, nil, now()
     node.name, node.role = line:match("^(%S+) (%S+)")
     if node.role == "primary" and was ~= "primary" then node.primary_since = now() end
