@@ -20,6 +20,7 @@ from haop.system import programs
 from haop.system.clock import scaled
 
 _LOG = logging.getLogger(__name__)
+logging.getLogger("urllib3").setLevel(logging.ERROR)  # its warning about a malformed answer quotes the URL, a secret
 _SECONDS = 10
 _HEARTBEAT_SECONDS = 60.0
 # Where Apprise's plugins keep the recipients of one URL.

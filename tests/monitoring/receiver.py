@@ -38,6 +38,8 @@ class Receiver:
                 else:
                     outer.messages.append({**body, "received": time.time()})
                 self.send_response(500 if outer.broken else 200)
+                if self.path.startswith("/malformed"):
+                    self.send_header("no header", "")
                 self.end_headers()
 
             def log_message(self, *_: object) -> None:

@@ -82,6 +82,11 @@ def test_plain_webhook_keeps_its_path_query_and_login(receiver, caplog):
     assert "SECRET" not in repr(recipient) + caplog.text
 
 
+def test_malformed_answer_does_not_log_the_address(receiver, caplog):
+    (recipient,) = delivery.recipients([f"http://{urlsplit(receiver.url).netloc}/malformed/SECRET"])
+    assert (recipient.send(MESSAGE), "SECRET" in caplog.text) == (True, False)
+
+
 def test_redirection_that_drops_the_message_is_no_delivery(receiver):
     (recipient,) = delivery.recipients([f"http://{urlsplit(receiver.url).netloc}/moved"])
     assert (recipient.send(MESSAGE), len(receiver.requests)) == (False, 1)
