@@ -192,11 +192,11 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _checksums_hint(spec: ClusterSpec, nodes: Sequence[str]) -> str:
-    """With semicolons: the shell accepts a line break after each, and the cluster starts even if a step fails."""
-    steps = "; ".join(_enable_checksums(spec, spec.node(name)) for name in nodes)
+    """Unless `haop down` succeeds, the guard may start a node during its rewrite. The cluster starts in any case."""
+    steps = " && ".join(_enable_checksums(spec, spec.node(name)) for name in nodes)
     # An incremental backup would take the unchanged pages, without checksums, from an earlier one.
     backup = "; haop backup --full" if "backup" in spec.sidecars else ""
-    return Hint(f"to enable them, with an outage: haop down; {steps}; haop up", "up") + backup
+    return Hint(f"to enable them, with an outage: haop down && {steps}; haop up", "up") + backup
 
 
 def _enable_checksums(spec: ClusterSpec, node: NodeSpec) -> str:
@@ -208,9 +208,8 @@ def _enable_checksums(spec: ClusterSpec, node: NodeSpec) -> str:
             docker += ["-H", host.docker]
     volume = spec.application.volumes.get(node.name, f"{spec.name}_{node.name}")
     data = "/v" + spec.layout.data.removeprefix(spec.layout.mount)
-    return shlex.join(
-        [*docker, "run", "--rm", "-v", f"{volume}:/v", node_image(spec), "pg_checksums", "--enable", data]
-    )
+    docker += ["run", "--rm", "--entrypoint=", "-v", f"{volume}:/v"]  # the image's entrypoint may start a server
+    return shlex.join([*docker, node_image(spec), "pg_checksums", "--enable", data])
 
 
 def _removal_hint(spec: ClusterSpec) -> str:

@@ -68,5 +68,26 @@ def superuser_sql(*statements: str, node: str | None = None, database: str | Non
     return " ".join(words)
 
 
+def identifier(name: str) -> str:
+    """A name for the SQL of a hint; always quoted, because it may be a keyword."""
+    return '"' + name.replace('"', '""') + '"'
+
+
+def for_each(statement: str, names: Iterable[str]) -> str:
+    """The statement for each of these names.
+
+    >>> print(for_each("DROP ROLE {0}", ["user", 'a"b']))
+    DROP ROLE "user"; DROP ROLE "a""b"
+    """
+    return "; ".join(statement.format(identifier(name)) for name in names)
+
+
+def tablespace_removal(*names: str) -> str:
+    """The steps that empty and drop tablespaces."""
+    kinds = ("TABLE", "INDEX", "MATERIALIZED VIEW")
+    moves = "; ".join(f"ALTER {kind} ALL IN TABLESPACE {{0}} SET TABLESPACE pg_default" for kind in kinds)
+    return f"in each database: {for_each(moves, names)}; then {for_each('DROP TABLESPACE {0}', names)}"
+
+
 def commands_of(hint: str | None) -> frozenset[Command]:
     return hint.commands if isinstance(hint, Hint) else frozenset()

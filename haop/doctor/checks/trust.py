@@ -12,7 +12,7 @@ from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap, Severity
-from haop.model.hint import Hint, superuser_sql
+from haop.model.hint import Hint, identifier, superuser_sql
 from haop.model.settings import SUPERUSER
 from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
@@ -61,7 +61,7 @@ def application_superuser(facts: Facts) -> Results:
 def _fewer_rights(facts: Facts, primary: ServerFacts, power: str) -> str:
     owner = facts.spec.owner
     if power.startswith(_MEMBER):
-        groups = ", ".join(_identifier(name) for name in power.removeprefix(_MEMBER).split(", "))
+        groups = ", ".join(identifier(name) for name in power.removeprefix(_MEMBER).split(", "))
         return superuser_sql(f'REVOKE {groups} FROM "{owner}"')
     condition = f"unless {owner} must create roles or extensions, or dump all databases"
     if owner != primary.bootstrap_role:
@@ -70,7 +70,8 @@ def _fewer_rights(facts: Facts, primary: ServerFacts, power: str) -> str:
         return f"{condition}, replace it, which ends its sessions once: {_ordinary_role(facts, primary, owner)}"
     # The nodes need postgres under its name.
     return Hint(
-        f"create the role {_NEW_ROLE} with the same password: {_ordinary_role(facts, primary, _NEW_ROLE)}; "
+        f"{condition}, create the role {_NEW_ROLE} with the same password: "
+        f"{_ordinary_role(facts, primary, _NEW_ROLE)}; "
         f'then let the application log in as {_NEW_ROLE}; in {facts.path("haop.toml")} set owner = "{_NEW_ROLE}", '
         f"and one new POSTGRES_PASSWORD in {facts.path('.env')} and for your Compose service; then: haop up --yes",
         "up",
@@ -78,13 +79,14 @@ def _fewer_rights(facts: Facts, primary: ServerFacts, power: str) -> str:
 
 
 def _ordinary_role(facts: Facts, primary: ServerFacts, role: str) -> str:
-    """The commands that give `role` each database of the bootstrap superuser."""
-    owned = {name for name, owner in primary.databases.items() if owner == primary.bootstrap_role}
-    others = owned - {facts.spec.database, "postgres", "template0", "template1", maintenance.DATABASE}
-    return " && ".join(
-        shlex.join(["haop", "psql", "--superuser", "-d", name, "-v", f"role={role}", "-f", str(ORDINARY_ROLE)])
-        for name in (facts.spec.database, *sorted(others))
-    )
+    """The commands that give `role` the objects of the bootstrap superuser. Only the last one changes logins."""
+    script = ("-v", f"role={role}", "-f", str(ORDINARY_ROLE))
+    skipped = {facts.spec.database, "postgres", "template0", "template1", maintenance.DATABASE}
+    others = [
+        name for name, owner in primary.databases.items() if name not in skipped and owner not in facts.spec.roles
+    ]
+    steps = [*(("-d", name, "-v", "more=on") for name in sorted(others)), ("-d", facts.spec.database)]
+    return " && ".join(shlex.join(["haop", "psql", "--superuser", *step, *script]) for step in steps)
 
 
 @checking(Group.SERVERS, code="search-path-set")
@@ -95,7 +97,7 @@ def search_path_set(facts: Facts) -> Results:
         schemas = [part.strip().strip('"') for part in path.split(",")]
         is_shadowing = "pg_catalog" in schemas[1:]
         # The database's owner has chosen this text, and a superuser will run the statement.
-        listed = ", ".join(_identifier(name) for name in schemas if name) or "''"
+        listed = ", ".join(identifier(name) for name in schemas if name) or "''"
         risk = ": functions there come before PostgreSQL's own" if is_shadowing else ""
         yield (warning if is_shadowing else info)(
             f"the database {facts.spec.database} sets search_path to {path}{risk}",
@@ -128,12 +130,9 @@ def docker_exposes_containers(facts: Facts) -> Results:
     elif facts.machine.system == "linux" and facts.machine.engine < 28:
         yield info(
             f"Docker {facts.machine.engine} lets machines on the same network reach the containers' published ports",
-            hint=f"upgrade to Docker 28; until then, after each boot: {_DROP_DIRECT}",
+            hint="upgrade to Docker 28; until then, unless a VPN or a route must reach the addresses of any bridge "
+            f"named br-*, after each boot: {_DROP_DIRECT}",
         )
-
-
-def _identifier(name: str) -> str:
-    return '"' + name.replace('"', '""') + '"'
 
 
 def _database_gaps(facts: Facts) -> Iterator[Gap]:
