@@ -19,16 +19,16 @@ class LateOptions:
     database: str | None = None
     first_port: int | None = None
 
-    def unmet(self, spec: ClusterSpec, config: str, haop: str) -> Iterator[tuple[str, str]]:
+    def unmet(self, spec: ClusterSpec, config: str) -> Iterator[tuple[str, str]]:
         """A message and a hint for each option that differs from the cluster; `config` is the path of haop.toml."""
         archive = spec.sidecars.get(Archive.name)
         repository = Path(archive.repository) if isinstance(archive, Archive) else None
         if self.backup and self.backup != repository:
-            hint = Hint(f'set repository = "{self.backup}" under [backup] in {config}, then: {haop} up', "up")
+            hint = Hint(f'set repository = "{self.backup}" under [backup] in {config}, then: haop up', "up")
             yield _message("--backup", f"its backups in {repository}" if repository else "no backups"), hint
         if self.nodes and self.nodes != len(spec.nodes):
-            up = "up --prune" if self.nodes < len(spec.nodes) else "up"
-            hint = Hint(f"list {self.nodes} [[nodes]] in {config}, then: {haop} {up}", "up")
+            prune = " --prune" if self.nodes < len(spec.nodes) else ""
+            hint = Hint(f"list {self.nodes} [[nodes]] in {config}, then: haop up", "up") + prune
             yield _message("--nodes", f"{len(spec.nodes)} nodes"), hint
         others = (
             ("--name", self.name, spec.name, "name"),

@@ -129,6 +129,7 @@ def plan(
         ports=_ports(old, server, options, in_place=in_place),
         in_place=in_place,
         service=config,
+        can_stop_with_stack=not obstacle,
         stop_with_stack=not obstacle
         and (options.ask_to_stop_with_stack() if options.stop_with_stack is None else options.stop_with_stack),
         # The next build of the service would take the image's name.

@@ -10,7 +10,7 @@ from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldSe
 from haop.adoption.service_keys import Fate
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
-from haop.model.hint import Hint
+from haop.model.hint import Hint, for_each, tablespace_removal
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
 _SPARE_BYTES = 2**28
@@ -107,7 +107,7 @@ def _of_dump(old: OldContainer, server: OldServer) -> Iterator[Remark]:
         yield Remark(
             code="closed-database",
             message=f"a dump would leave out the databases that allow no connections: {', '.join(server.closed)}",
-            hint="drop them, or open them: ALTER DATABASE ... ALLOW_CONNECTIONS true",
+            hint="drop them, or open them: " + for_each("ALTER DATABASE {0} ALLOW_CONNECTIONS true", server.closed),
         )
     if old.needs_dump and server.prepared > 0:
         yield Remark(
@@ -143,7 +143,7 @@ def _of_disk(old: OldContainer, server: OldServer, copies: int) -> Iterator[Rema
         yield Remark(
             code="tablespaces",
             message=f"it has tablespaces outside the data directory: {', '.join(server.tablespaces)}",
-            hint="ALTER TABLE ... SET TABLESPACE pg_default, then DROP TABLESPACE",
+            hint=tablespace_removal(*server.tablespaces),
         )
     if server.free_bytes < needed:
         yield Remark(

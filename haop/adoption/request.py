@@ -1,6 +1,7 @@
 """`haop adopt`, and the options that replace an adopted cluster's data: what is told and asked between the steps."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from shlex import quote
 
@@ -9,7 +10,7 @@ from haop.adoption.record import Adoption, Record
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.finding import Severity
-from haop.model.hint import Hint
+from haop.model.hint import Hint, with_folder
 from haop.operations.status import Assessment
 from haop.project import load, location
 from haop.system.dialogue import Operator, on_interrupt
@@ -28,13 +29,24 @@ def short_path(root: Path) -> str:
     return str(root.relative_to(Path.cwd()) if root.is_relative_to(Path.cwd()) else root)
 
 
-def command_for(root: Path, plan: Adoption | Record) -> str:
+def command_for(root: Path, plan: Adoption | Record | None = None) -> str:
     """`haop`, with -C unless it finds the project from the operator's folder after the adoption."""
     try:
         is_found = location.find(Path.cwd()) == root
     except (Refused, OSError):
-        is_found = Path.cwd() == (root.parent if plan.override else root)
+        is_found = Path.cwd() == (root.parent if plan and plan.override else root)
     return "haop" if is_found else f"haop -C {quote(short_path(root))}"
+
+
+@contextmanager
+def naming_folder(haop: str) -> Iterator[None]:
+    """Let the commands in the hint and the notes of an error begin with `haop`, the result of `command_for`."""
+    try:
+        yield
+    except HaopError as error:
+        error.hint = error.hint and with_folder(error.hint, haop)
+        error.__notes__ = [with_folder(note, haop) for note in getattr(error, "__notes__", ())]
+        raise
 
 
 def run(root: Path, plan: Adoption | Record, passwords: Sequence[str], operator: Operator) -> None:
@@ -49,9 +61,9 @@ def run(root: Path, plan: Adoption | Record, passwords: Sequence[str], operator:
     operator.confirm(question)
     haop = command_for(root, plan)
     ways_on = f"to go on, run the same command again; to remove what it has made: {haop} adopt --undo"
-    with on_interrupt(operator.remark, lambda: ways_on):
+    with on_interrupt(operator.remark, lambda: ways_on), naming_folder(haop):
         assessment = adopt.execute(root, plan, operator, passwords)
-    _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo")
+    _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo", haop)
     operator.remark("")
     for line in summary.lines(load(root).spec, assessment, haop):
         operator.remark(line)
@@ -129,7 +141,7 @@ def _discard_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> No
     operator.remark("the files are deleted; the cluster goes on with its own data")
 
 
-def _report(operator: Operator, assessment: Assessment, done: str, way_back: str = "") -> None:
+def _report(operator: Operator, assessment: Assessment, done: str, way_back: str = "", haop: str = "haop") -> None:
     """Print the problems of the cluster.
 
     Raises:
@@ -138,9 +150,9 @@ def _report(operator: Operator, assessment: Assessment, done: str, way_back: str
     failures = adopt.outages(assessment)[:1]
     for finding in assessment.findings:
         if finding.severity is not Severity.INFO and finding not in failures:
-            operator.warn(finding.message, finding.hint)
+            operator.warn(finding.message, finding.hint and with_folder(finding.hint, haop))
     if failures:
         raise HaopError(
             f"{done}, but {failures[0].message}",
-            hint=Hint(f"{failures[0].hint}{way_back}", includes=[failures[0].hint]),
+            hint=with_folder(Hint(f"{failures[0].hint}{way_back}", includes=[failures[0].hint]), haop),
         )

@@ -24,7 +24,7 @@ from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec, max_connections
 from haop.model.config.spec import ClusterSpec, NodeSpec
-from haop.model.hint import Hint
+from haop.model.hint import Hint, for_each
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
 _DROPPED = OWN_PARAMETERS | {"password_encryption", "dynamic_shared_memory_type", "log_directory", "log_filename"}
@@ -74,6 +74,7 @@ class Choices:
     in_place: bool = False
     service: Mapping[str, Any] = field(default_factory=dict, repr=False)  # its Compose configuration, if in place
     stop_with_stack: bool = False
+    can_stop_with_stack: bool = True
     image: str | None = None  # a new tag for the old image
     dump: DumpChoices | None = None
 
@@ -133,7 +134,11 @@ def decide(
         accounts=tuple(accounts.values()),
         remarks=(
             *_access_remarks(server, spec, database, known),
-            *(_service_remarks if choices.in_place else _address_remarks)(old, server, spec),
+            *(
+                _service_remarks(old, server, spec, choices)
+                if choices.in_place
+                else _address_remarks(old, server, spec)
+            ),
             *surroundings.remarks(old, server, spec.compose, taken, choices.service),
             *(() if choices.in_place else _volume_remarks(old, taken)),
             *_archive_remarks(spec),
@@ -320,7 +325,7 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
         )
 
 
-def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> Iterator[Remark]:
+def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec, choices: Choices) -> Iterator[Remark]:
     """Remarks on the address and the Compose project in an in-place adoption."""
     assert spec.endpoint
     others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
@@ -345,11 +350,12 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
             "its volume can be copied",
         )
     if not spec.application.stops_nodes:
+        other_way = "; or let the nodes stop with your stack: --stop-with-stack" if choices.can_stop_with_stack else ""
         yield Remark(
             code="hot-copy",
             message="docker compose stop and down leave the nodes running: a copy of the volume is hot, "
             "and may be corrupt",
-            hint="run haop down before you copy it; or let the nodes stop with your stack: --stop-with-stack",
+            hint=f"run haop down before you copy it{other_way}",
         )
     yield Remark(
         code="data-stay",
@@ -448,7 +454,10 @@ def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken
             code="subscriptions",
             message="these subscriptions are disabled afterwards, without their position: "
             f"{', '.join(server.subscriptions)}",
-            hint="ALTER SUBSCRIPTION ... ENABLE, then REFRESH PUBLICATION; compare their tables with the publisher's",
+            hint=for_each(
+                "ALTER SUBSCRIPTION {0} ENABLE; ALTER SUBSCRIPTION {0} REFRESH PUBLICATION", server.subscriptions
+            )
+            + "; compare their tables with the publisher's",
         )
 
 
@@ -474,7 +483,8 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
         yield Remark(
             code="collation",
             message=f"the collation version differs from the image's, so indexes may be wrong: {', '.join(outdated)}",
-            hint="REINDEX DATABASE ..., then ALTER DATABASE ... REFRESH COLLATION VERSION",
+            hint="in that database: "
+            + for_each("REINDEX DATABASE {0}; ALTER DATABASE {0} REFRESH COLLATION VERSION", outdated),
         )
     for name in unsafe:
         yield Remark(

@@ -14,13 +14,14 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
         yield f"next: {haop} status"
         return
     has_backups = "backup" in spec.sidecars
+    is_unheard = any(finding.code == "nobody-told" for finding in assessment.findings)
     yield f"adopted: the cluster {spec.name} is healthy"
     yield "protected against:"
     yield "  - a crash or a hang of PostgreSQL: automatic failover to a standby"
     if has_backups:
         is_pending = any(finding.code == "backup-none" for finding in assessment.findings)
         yield f"  - deleted data: continuous backups{', once the first one is complete' if is_pending else ''}"
-    if spec.notify:
+    if spec.notify and not is_unheard:
         yield "  - unnoticed failures: alerts go to your address"
     yield "not protected against:"
     yield "  - the loss of this machine or its disk: all nodes are on it"
@@ -28,6 +29,8 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
         yield "  - deleted data: no backups; see [backup] in haop.toml"
     if not spec.notify:
         yield "  - unnoticed failures: no alerts; see [notify] in haop.toml"
+    elif is_unheard:
+        yield f"  - unnoticed failures: alerts are not delivered; see why: {haop} status"
     if spec.application.service:
         yield f"next: test a failover, which ends all connections once: {haop} drill failover"
     else:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint, superuser_sql
+from haop.model.hint import Hint, identifier, superuser_sql
 from haop.model.service import DiskFacts
 from haop.model.settings import HOT_STANDBY_LIMITS
 
@@ -32,20 +32,31 @@ def of_servers(spec: ClusterSpec, servers: Mapping[str, ServerFacts], primary: s
                 severity=Severity.ERROR,
                 node=node,
                 message=f"the collation version of {name} has changed on {node}: its indexes may be wrong",
-                hint=_collation_hint(name),
+                hint=_collation_hint(name, spec.database),
             )
 
 
-def _collation_hint(change: str) -> str:
-    """REFRESH COLLATION VERSION refuses a change from or to a library without versions."""
-    refresh = "ALTER DATABASE or COLLATION ... REFRESH COLLATION VERSION"
-    if "(none, " in change or change.endswith(" none)"):
-        refresh = (
-            "UPDATE pg_database SET datcollversion = pg_database_collation_actual_version(oid) WHERE datname = ..."
-        )
-        if change.startswith("collation "):
-            refresh = "UPDATE pg_collation SET collversion = NULL WHERE collname = ..."
-    return f"on the primary: REINDEX DATABASE, then {refresh}"
+def _collation_hint(change: str, database: str) -> str:
+    """For a row of collations.sql. REFRESH refuses a change from or to a library without versions.
+
+    >>> print(_collation_hint("collation es (1, now 2)", "a"))
+    in each database that uses it, such as a: REINDEX DATABASE "a"; ALTER COLLATION "es" REFRESH VERSION
+    """
+    kind, _, rest = change.partition(" ")
+    name, _, versions = rest.rpartition(" (")
+    if kind == "collation":
+        refresh = f"ALTER COLLATION {identifier(name)} REFRESH VERSION"
+        if "none" in versions:
+            literal = name.replace("'", "''")
+            refresh = f"UPDATE pg_collation SET collversion = NULL WHERE collname = '{literal}'"  # noqa: S608 - only printed
+        return f"in each database that uses it, such as {database}: REINDEX DATABASE {identifier(database)}; {refresh}"
+    refresh = f"ALTER DATABASE {identifier(name)} REFRESH COLLATION VERSION"
+    if "none" in versions:
+        actual = "pg_database_collation_actual_version(oid)"
+        refresh = f"UPDATE pg_database SET datcollversion = {actual} WHERE datname = current_database()"  # noqa: S608 - only printed
+    # Two commands: psql would go on after a failed REINDEX, and end the finding.
+    statements = (f"REINDEX DATABASE {identifier(name)}", refresh)
+    return " && ".join(superuser_sql(each, database=name) for each in statements)
 
 
 def of_data_directory(node: str, disk: DiskFacts) -> Iterator[Finding]:

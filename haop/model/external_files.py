@@ -6,11 +6,9 @@ from pathlib import PurePosixPath
 from haop.errors import Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint
+from haop.model.hint import Hint, tablespace_removal
 from haop.model.server import AbsolutePath
 from haop.model.status import ClusterStatus, Reachable
-
-_MOVE = "move its tables: ALTER TABLE ... SET TABLESPACE pg_default; then DROP TABLESPACE {}"
 
 
 def assess(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
@@ -79,7 +77,7 @@ def _tablespace(spec: ClusterSpec, nodes: Sequence[str], entry: AbsolutePath) ->
             if spec.deployment.in_containers
             else Hint("first stop the standbys (haop restart NODE refuses to start them again); ", "restart")
         )
-        hint = first + _MOVE.format(entry.name)
+        hint = first + tablespace_removal(entry.name)
     else:
         message = f"the directory of tablespace {entry.name} is missing on {names}: its tables cannot be read"
         hint = "mount its disk again, or restore the directory from a backup"

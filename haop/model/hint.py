@@ -3,6 +3,7 @@
 Any other hint is a plain string.
 """
 
+import re
 import shlex
 from collections.abc import Iterable
 from typing import Literal, Self, TypeAlias
@@ -10,6 +11,11 @@ from typing import Literal, Self, TypeAlias
 Command: TypeAlias = Literal[
     "adopt", "drill", "failover", "rebuild", "rejoin", "restart", "restore", "switchover", "up"
 ]
+# Not "haop adopt again", which means the operator's own command.
+_PROJECT_COMMAND = re.compile(
+    r"(?<![\w/.-])haop (?=(?:adopt|psql) --|(?:backup|doctor|down|failover|follow|guard|logs|move|notify|rebuild"
+    r"|rejoin|restart|status|switchover|up|upgrade)\b)"
+)
 
 
 class Hint(str):
@@ -87,6 +93,16 @@ def tablespace_removal(*names: str) -> str:
     kinds = ("TABLE", "INDEX", "MATERIALIZED VIEW")
     moves = "; ".join(f"ALTER {kind} ALL IN TABLESPACE {{0}} SET TABLESPACE pg_default" for kind in kinds)
     return f"in each database: {for_each(moves, names)}; then {for_each('DROP TABLESPACE {0}', names)}"
+
+
+def with_folder(hint: str, haop: str) -> str:
+    """The hint for an operator outside the project's folder; `haop` is the beginning of each command.
+
+    >>> with_folder("haop keeps it; haop adopt again, or: haop down, haop adopt --undo", "haop -C a")
+    'haop keeps it; haop adopt again, or: haop -C a down, haop -C a adopt --undo'
+    """
+    text = _PROJECT_COMMAND.sub(lambda _: f"{haop} ", hint)
+    return hint if text == hint else Hint(text, includes=[hint])
 
 
 def commands_of(hint: str | None) -> frozenset[Command]:

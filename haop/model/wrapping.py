@@ -107,8 +107,6 @@ def columns(text: str) -> int:
 
 def _continues(previous: str, word: str, *, is_sql: bool) -> bool:
     """Whether a word belongs to the same command as the word before it."""
-    if previous == "&&":  # the shell reads on in the next row
-        return False
     is_prose = previous not in {"=", "-d"} and bool(_PROSE.fullmatch(word.rstrip(".,;:)")))
     if is_sql:
         if previous.endswith(";"):

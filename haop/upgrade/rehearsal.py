@@ -10,7 +10,7 @@ from haop.cluster import Cluster, limits
 from haop.engines.base import Upgradable
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
-from haop.model.hint import only_up
+from haop.model.hint import for_each, only_up, tablespace_removal
 from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
 from haop.operations import render, up
@@ -222,7 +222,7 @@ def _require_convertible(old: Cluster, new: Cluster, source: Source, target: Tar
         hint = "name a build like the old one: --bindir; or copy the data into a new cluster with pg_dump"
         raise Refused(f"the programs of PostgreSQL {new.project.spec.postgres} have {which}", hint=hint)
     if source.tablespaces:
-        hint = "move its tables and indexes: ALTER TABLE ALL IN TABLESPACE ... SET TABLESPACE pg_default; then drop it"
+        hint = tablespace_removal(source.tablespaces[0])
         raise Refused(f"a clone on the same disk would overwrite the tablespace {source.tablespaces[0]}", hint=hint)
     if source.invalid:
         name, quoted = source.invalid[0], source.invalid[0].replace('"', '""')
@@ -234,7 +234,7 @@ def _require_convertible(old: Cluster, new: Cluster, source: Source, target: Tar
     if target.ctype and not source.ascii_ctype:
         raise Refused("--ctype: no database in UTF-8 has LC_CTYPE C", hint="omit --ctype")
     if source.closed:  # pg_dumpall would leave it out without a word
-        hint = "drop it, or open it: ALTER DATABASE ... ALLOW_CONNECTIONS true"
+        hint = "drop it, or open it: " + for_each("ALTER DATABASE {0} ALLOW_CONNECTIONS true", source.closed[:1])
         raise Refused(f"the database {source.closed[0]} allows no connections, so it cannot be copied", hint=hint)
 
 

@@ -64,7 +64,7 @@ def test_external_tablespace_is_reported_and_blocks_rebuild(shop: Cluster) -> No
     assert [each for each in agreed if each[0] == "tablespace"] == [("tablespace", "error", "db1")]
     finding = next(f for f in status.observe(shop).findings if f.code == "tablespace")
     assert f"wide of db1, db2 is at {where}" in finding.message
-    assert "DROP TABLESPACE wide" in (finding.hint or "")
+    assert 'DROP TABLESPACE "wide"' in (finding.hint or "")
     with pytest.raises(Refused, match="tablespace wide"):
         rejoin.plan_rebuild(shop, standby)
     with pytest.raises(HaopError, match=r"the tablespace wide of .* lies at .*outside of"):

@@ -6,10 +6,11 @@ from math import ceil
 import pytest
 
 from haop import catalogue
-from haop.adoption import lost_folder, plan, summary
+from haop.adoption import adopt, lost_folder, plan, summary
 from haop.adoption.record import ComposeProject, Dump, Mount, Override, Record, Remark
 from haop.adoption.rules import Choices, DumpChoices, decide
 from haop.cli.output import adopt as results
+from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.wrapping import wrap
@@ -124,13 +125,13 @@ def test_notes_on_deletion_concern_the_volume_with_the_data(mounts, codes):
 
 
 @pytest.mark.parametrize("option", ["--nodes 3", "--backup b", "--name other", "--database other", "--first-port 2000"])
-def test_an_option_that_differs_from_the_adopted_cluster_is_refused(haop, folder, planning, option):
+def test_an_option_that_differs_from_the_adopted_cluster_gets_a_warning(haop, folder, planning, option):
     made = adoption(in_place=False)
     write_project(folder / NAME, plan.files(made), made.protection)
     planning(replace(Record.of(made), done=True))
     assert haop("adopt", "db", "--nodes", "2", "--name", NAME, "--database", "shop", "--first-port", "15433").code == 0
     done = haop("adopt", "db", *option.split())
-    assert (done.code, f"{option.split()[0]} has no effect" in done.err) == (2, True), done
+    assert (done.code, f"{option.split()[0]} has no effect" in done.err) == (0, True), done
 
 
 @pytest.mark.parametrize("is_on", [False, True])
@@ -144,3 +145,23 @@ def test_last_lines_name_the_protection_and_one_next_step(folder, is_on):
     assert open_risks.endswith(": haop drill failover")
     degraded = replace(healthy, findings=(Finding(code="unreachable", severity=Severity.WARNING, message="db2"),))
     assert [*summary.lines(spec, degraded, "haop")][1:] == ["next: haop status"]
+    unheard = replace(healthy, findings=(Finding(code="nobody-told", severity=Severity.INFO, message="no Apprise"),))
+    assert "alerts" not in "\n".join(summary.lines(spec, unheard, "haop")).split("not protected against")[0]
+
+
+def test_notes_and_errors_of_a_container_name_its_folder(haop, planning, monkeypatch):
+    def fail(*_):
+        raise HaopError("no", hint="see: haop status; to go back: haop adopt --undo")
+
+    planning(adoption(in_place=False))
+    monkeypatch.setattr(adopt, "execute", fail)
+    done = haop("adopt", "db", "-v", "--yes")
+    assert f"after the adoption: haop -C {NAME} status" in done.out
+    assert f"see: haop -C {NAME} status; to go back: haop -C {NAME} adopt --undo" in done.err
+
+
+@pytest.mark.parametrize("is_possible", [False, True])
+def test_hot_copy_names_only_an_option_that_is_accepted(is_possible):
+    choices = Choices(name=NAME, ports=(15433, 15434), in_place=True, can_stop_with_stack=is_possible)
+    remarks = decide(OLD, SERVER, choices, SERVER.databases[1], {"shop": "secret"}).remarks
+    assert ["--stop-with-stack" in each.hint for each in remarks if each.code == "hot-copy"] == [is_possible]

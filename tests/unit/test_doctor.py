@@ -721,5 +721,6 @@ def test_long_command_stays_on_one_line_in_a_pipe(capsys: pytest.CaptureFixture[
     examination = judge(change(healthy_facts("local")))
     show(doctor.result(examination, ()))
     (finding,) = examination.findings
-    assert "&& haop psql --superuser -d wiki" in str(finding.hint)
+    first, last = str(finding.hint).split(" && ")
+    assert ("-d wiki -v more=on" in first, "-d shop -v role=shop" in last) == (True, True)
     assert f"fix  {finding.hint}\n" in capsys.readouterr().out

@@ -14,7 +14,7 @@ from haop.cli.opening import open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import Result, show
 from haop.errors import Refused
-from haop.model.hint import Hint
+from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
     from haop.adoption.late_options import LateOptions
@@ -183,8 +183,8 @@ def _report_unmet(late: "LateOptions", root: Path, record: "Record") -> None:
     from haop.project import CONFIG, load
 
     config, haop = request.short_path(root / CONFIG), request.command_for(root, record)
-    for message, hint in late.unmet(load(root).spec, config, haop):
-        Terminal().warn(message, hint)
+    for message, hint in late.unmet(load(root).spec, config):
+        Terminal().warn(message, with_folder(hint, haop))
 
 
 def _require_alone(actions: list[str], *, has_settings: bool) -> None:
@@ -213,11 +213,14 @@ def _ask_to_stop_with_stack() -> bool:
 
 
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
-    from haop.adoption import undo
+    from haop.adoption import request, undo
     from haop.cli.output import adopt as results
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
-    record, root, name = undo.plan(cluster, terminal), cluster.project.root, cluster.project.spec.name
+    root, name = cluster.project.root, cluster.project.spec.name
+    haop = request.command_for(root)
+    with request.naming_folder(haop):
+        record = undo.plan(cluster, terminal)
     if container:
         record.require_named(container)
     lost, kept = undo.lost_writes(cluster, record), undo.kept_data(cluster, record)
@@ -225,7 +228,8 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
     if not dry_run:
         losing = ", and lose these writes" if lost else ""
         terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")
-        root = undo.execute(cluster, record, terminal, lost)
+        with request.naming_folder(haop):
+            root = undo.execute(cluster, record, terminal, lost)
         terminal.remark(f"{record.container} runs alone again; the cluster's files are in {root}")
     files = undo.password_files(root, cluster.project.spec)
     show(results.undone(root, record, lost, kept, files, done=not dry_run), as_json)

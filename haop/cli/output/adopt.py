@@ -13,6 +13,7 @@ from haop.adoption.request import container_name
 from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.cli.output import Result
 from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.hint import with_folder
 from haop.model.text import elapsed_seconds
 from haop.model.wrapping import columns, wrap
 from haop.project import Project
@@ -33,7 +34,7 @@ def planned(plan: Adoption | Record, named_alone: str | None, haop: str = "haop"
     """
     if not isinstance(plan, Adoption):
         return Result(_resume_lines(plan, haop))
-    return Result([*_plan_lines(plan), _way_back(plan, haop), *_wrong_folder(plan, named_alone), ""])
+    return Result([*_plan_lines(plan, haop), _way_back(plan, haop), *_wrong_folder(plan, named_alone), ""])
 
 
 def short_plan(plan: Adoption, named_alone: str | None, haop: str, folder: str) -> Result:
@@ -53,7 +54,7 @@ def short_plan(plan: Adoption, named_alone: str | None, haop: str, folder: str) 
         head, foot = ["", *head], ["", *foot]
         room -= 2
     for code in sorted(notes, key=lambda each: each in _USUAL_NOTES):
-        whole = "\n".join(_run_in_note(each) for each in plan.remarks if each.code == code)
+        whole = "\n".join(with_folder(_run_in_note(each), haop) for each in plan.remarks if each.code == code)
         if (more := _rows(whole) - 1) <= room:
             notes[code] = whole
             room -= more
@@ -181,7 +182,7 @@ def _wrong_folder(plan: Adoption, named_alone: str | None) -> Iterator[str]:
         yield f"warning: to keep their address, instead run in {old.project.folder}: haop adopt {old.service}"
 
 
-def _plan_lines(plan: Adoption) -> list[str]:
+def _plan_lines(plan: Adoption, haop: str) -> list[str]:
     standbys = ", ".join(node.name for node in plan.spec.nodes[1:])
     steps = [_prepare_step(plan), _stop_step(plan), _data_step(plan), _start_step(plan), f"clone {standbys}, verify"]
     lines = [*_summary(plan), "", *_numbered(steps), ""]
@@ -191,7 +192,7 @@ def _plan_lines(plan: Adoption) -> list[str]:
     if kept := [f"{key} = {value}" for key, value in settings.items() if PLAIN_DEFAULTS.get(key) != value]:
         lines += [f"settings kept: {', '.join(kept)}", ""]
     if plan.remarks:
-        lines += [*_notes(plan.remarks), ""]
+        lines += [*(with_folder(note, haop) for note in _notes(plan.remarks)), ""]
     if plan.start:
         lines.append(f"start the stack with: {plan.start}")
     if plan.override and not plan.override.copy:

@@ -8,7 +8,7 @@ from haop.engines.streaming import sync_standbys, unconfirmed_standbys
 from haop.engines.streaming.following import await_streaming, lost_slot_remark, restart_as_standby, wal_removed
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, Refused
-from haop.model.hint import Hint
+from haop.model.hint import Hint, tablespace_removal
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable, put_back_error
@@ -110,7 +110,7 @@ def plan_rebuild(members: Members, status: ClusterStatus, node: str) -> str:
     if tablespaces and status.node(node).service.state is not State.ABSENT:
         raise Refused(
             f"cannot rebuild {node}: tablespace {tablespaces[0]} of {primary} cannot be cloned beside that of {node}",
-            hint=f"move its tables: ALTER TABLE ... SET TABLESPACE pg_default; then DROP TABLESPACE {tablespaces[0]}",
+            hint=tablespace_removal(tablespaces[0]),
         )
     if status.node(node).service.state is State.ABSENT:
         return f"clone {primary} to {node}, which has no data"
