@@ -93,11 +93,9 @@ def check_new(base: Path, name: str, project: Path) -> Path:
     """
     try:
         folder = (base / Path(name).expanduser()).resolve()
-        is_file, entries = folder.is_file(), sorted(each.name for each in folder.glob("*"))
+        entries = sorted(each.name for each in folder.glob("*"))
     except (OSError, RuntimeError, ValueError) as error:
         raise Refused(f"--backup: cannot read {name}", hint="choose another folder") from error
-    if is_file:
-        raise Refused(f"--backup: {folder} is a file", hint="choose a folder")
     if not FOLDER.fullmatch(str(folder)):
         raise Refused(f"--backup: expected {A_FOLDER}, not {str(folder)!r}", hint="choose another folder")
     if folder == project or folder in project.parents or project in folder.parents:
@@ -110,7 +108,18 @@ def check_new(base: Path, name: str, project: Path) -> Path:
     if unexpected := [entry for entry in entries if not may_precede_identifier(entry)]:
         hint = f"the backups need a folder of their own, such as {folder / project.name}"
         raise Refused(f"--backup: {folder} has other files, such as {unexpected[0]}", hint=hint)
+    _require_creatable(folder)
     return folder
+
+
+def _require_creatable(folder: Path) -> None:
+    """An adoption creates the folder only after its questions and its plan."""
+    existing = next(each for each in (folder, *folder.parents) if os.path.lexists(each))
+    if not existing.is_dir():
+        raise Refused(f"--backup: {existing} is a file", hint="choose a folder")
+    if existing != folder and not os.access(existing, os.W_OK | os.X_OK, effective_ids=True):
+        hint = f"choose another folder, or create it first: sudo mkdir -p {shlex.quote(str(folder))}"
+        raise Refused(f"--backup: you cannot create a folder in {existing}", hint=hint)
 
 
 def is_on_disk_of_new_cluster(folder: Path, project: Path) -> bool:

@@ -11,6 +11,8 @@ from contextlib import suppress
 import psutil
 import pytest
 
+from haop.backup.folder import check_new
+from haop.errors import Refused
 from haop.project import load
 
 pytestmark = pytest.mark.quick
@@ -32,6 +34,7 @@ def test_backup_creates_the_folder_and_names_it_in_haop_toml(haop, folder):
         ("shop/backups", "shares a folder"),
         ("used", "has other files"),
         ("used/file", "is a file"),
+        ("used/file/below", "used/file is a file"),
         ("a:b", "expected"),
         ("", "no folder"),
     ],
@@ -43,9 +46,19 @@ def test_an_unusable_backup_folder_is_refused_and_nothing_is_written(haop, folde
     assert (done.code, reason in done.err, [path.name for path in folder.iterdir()]) == (2, True, ["used"]), done
 
 
+def test_backup_folder_without_write_permission_must_exist(folder, monkeypatch):
+    monkeypatch.setattr(os, "access", lambda *_, **__: False)  # root can write whatever the mode is
+    with pytest.raises(Refused, match="cannot create a folder in") as refused:
+        check_new(folder, "disk/shop", folder / "shop")
+    assert "sudo mkdir -p" in refused.value.hint
+    (folder / "disk/shop").mkdir(parents=True)
+    assert check_new(folder, "disk/shop", folder / "shop") == folder / "disk/shop"
+
+
 def test_a_terminal_asks_again_after_a_bad_answer_and_does_not_show_the_address(folder):
     answers = [
         (b"Folder for", "shop/in"),
+        (b"Folder for", "n"),
         (b"Folder for", "kept"),
         (b"Address for", "x/y"),
         (b"Address for", ADDRESS),
@@ -63,6 +76,7 @@ def test_a_terminal_asks_again_after_a_bad_answer_and_does_not_show_the_address(
                     os.write(ours, f"{answers.pop(0)[1]}\n".encode())
         os.close(ours)
     assert (init.returncode, answers, b"ecret" in printed) == (0, [], False), printed.decode()
+    assert (b"--backup" in printed, b"http://HOST:PORT/PATH" in printed) == (False, True), printed.decode()
     project = load(folder / "shop")
     assert (project.spec.notify, project.secrets().values["NOTIFY_URLS"]) == (True, ADDRESS)
     assert project.spec.sidecars["backup"].repository == str(folder / "kept")

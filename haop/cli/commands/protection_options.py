@@ -39,10 +39,13 @@ def choose(
     asks = may_ask and sys.stdin.isatty() and sys.stderr.isatty()
     chosen = Protection() if backup is None else _with_folder(backup, base, project, is_remote=is_remote)
     while asks and not chosen.backup and (text := _ask("Folder for backups, best on another disk (Enter: no backups)")):
+        if text.lower() in {"y", "yes", "n", "no", "none"}:  # the question before it takes such answers
+            Terminal().warn(f"expected a folder, not '{text}'", "type a path, such as ~/backups, or only press Enter")
+            continue
         try:
             chosen = _with_folder(text, base, project, is_remote=is_remote)
         except Refused as error:
-            Terminal().warn(error.message, error.hint)
+            Terminal().warn(error.message.removeprefix("--backup: "), error.hint)
     if chosen.is_same_disk and warns:
         Terminal().warn(
             f"{chosen.backup} is on the disk of the database: if it fails, both are gone",
@@ -64,7 +67,6 @@ def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool) -> "P
 
 
 def _ask_address() -> str | None:
-    from haop.model.config.sections import EXAMPLES
     from haop.monitoring import delivery
 
     question = "Address for alerts, such as https:// or mailto://; not shown (Enter: none)"
@@ -76,7 +78,8 @@ def _ask_address() -> str | None:
             problem = None if is_plausible else "it is no address for Apprise"
         if not problem:
             return " ".join(urls)
-        Terminal().warn(f"no alert could be sent there: {problem}", EXAMPLES)
+        hint = "type a whole URL, such as http://HOST:PORT/PATH for a webhook; other services: https://appriseit.com"
+        Terminal().warn(f"no alert could be sent there: {problem}", hint)
     return None
 
 
