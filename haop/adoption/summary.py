@@ -22,7 +22,7 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
         is_pending = any(finding.code == "backup-none" for finding in assessment.findings)
         yield f"  - deleted data: continuous backups{', once the first one is complete' if is_pending else ''}"
     if spec.notify and not is_unheard:
-        yield "  - unnoticed failures: alerts go to your address"
+        yield f"  - unnoticed failures: alerts, if your address works: {haop} notify test"
     yield "not protected against:"
     yield "  - the loss of this machine or its disk: all nodes are on it"
     if not has_backups:

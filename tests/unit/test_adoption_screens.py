@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from math import ceil
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +11,7 @@ from haop.adoption import adopt, lost_folder, plan, summary
 from haop.adoption.record import ComposeProject, Dump, Mount, Override, Record, Remark
 from haop.adoption.rules import Choices, DumpChoices, decide
 from haop.cli.output import adopt as results
+from haop.cli.output.cluster import connection_lines
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
@@ -142,11 +144,18 @@ def test_last_lines_name_the_protection_and_one_next_step(folder, is_on):
     covered, open_risks = "\n".join(summary.lines(spec, healthy, "haop")).split("not protected against")
     for word in ("backups", "alerts"):
         assert (word in covered, word in open_risks) == (is_on, not is_on)
+    assert ("haop notify test" in covered) == is_on
     assert open_risks.endswith(": haop drill failover")
     degraded = replace(healthy, findings=(Finding(code="unreachable", severity=Severity.WARNING, message="db2"),))
     assert [*summary.lines(spec, degraded, "haop")][1:] == ["next: haop status"]
     unheard = replace(healthy, findings=(Finding(code="nobody-told", severity=Severity.INFO, message="no Apprise"),))
     assert "alerts" not in "\n".join(summary.lines(spec, unheard, "haop")).split("not protected against")[0]
+
+
+def test_up_offers_an_adopted_application_no_new_address(folder):
+    project = write_project(folder / NAME, plan.files(adoption()))
+    (line,) = connection_lines(SimpleNamespace(project=project))
+    assert f"your application to {project.spec.application.service}, as before" in str(line)
 
 
 def test_notes_and_errors_of_a_container_name_its_folder(haop, planning, monkeypatch):

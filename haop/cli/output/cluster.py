@@ -34,6 +34,10 @@ def started(
 
 
 def connection_lines(cluster: Cluster) -> Iterator[Part]:
+    if service := cluster.project.spec.application.service:
+        # Its containers lack the certificate that these URLs name, and its folder may have another .env.
+        yield styled(f"connect: your application to {service}, as before; other clients: haop dsn", "dim")
+        return
     is_held = cluster.project.spec.owner in cluster.accounts.held_passwords
     where = "that of your application" if is_held else "DATABASE_PASSWORD in .env"
     yield styled(f"connect (the password is {where}):", "dim")
