@@ -35,7 +35,7 @@ _HOLD_SECONDS = 60  # then the endpoint admits all clients, even if haop has die
 _REUSE_SECONDS = 120.0
 _WITHOUT_WRAPPER = 'PATH="/usr/lib/postgresql/${PG_MAJOR:-}/bin:$PATH"; '  # Debian's wrapper in Perl starts slowly
 # An exec for each attempt would slow the server's start down.
-_AWAIT_SERVER = "for _ in $(seq 10); do pg_isready --quiet --host 127.0.0.1 && exit; sleep 0.05; done; exit 1"
+_AWAIT_SERVER = "for _ in $(seq 50); do pg_isready --quiet --host 127.0.0.1 && exit; sleep 0.05; done; exit 1"
 _WRITE = "SELECT FROM txid_current();"  # a standby refuses it
 # They follow from the node's paths, its certificate and the connection.
 _OF_THE_NODE = re.compile(r"ssl.*|unix_socket_.*|tcp_.*|log_(directory|filename)|max_stack_depth|wal_log_hints|.*_type")

@@ -137,3 +137,14 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         undone = stack.adopt(haop)
         assert (undone.code, "not on this server" in " ".join(undone.err.split())) == (1, True), undone
         assert_as_before()
+
+
+def test_rejected_setting_is_named_before_the_old_server_stops(haop, folder, monkeypatch):
+    carried, invalid = rules.carried_settings, {"enable_seqscan": "sometimes"}
+    monkeypatch.setattr(rules, "carried_settings", lambda *given, **named: (invalid, carried(*given, **named)[1]))
+    with Stack(folder, 17, *SHOP).running() as stack:
+        started = stack.sql("SELECT pg_postmaster_start_time()")
+        refused = stack.adopt(haop)
+        assert (refused.code, "rehearsal" in refused.err, "enable_seqscan" in refused.err) == (2, True, True), refused
+        assert stack.sql("SELECT pg_postmaster_start_time()") == started
+        assert leftovers(f"{stack.name}-ha") == []
