@@ -42,6 +42,7 @@ def test_each_fix_ends_its_finding_and_the_application_works(folder, haop, reque
         assert diagnosis(haop)[0] >= ADVISED
         screen = shell(stack, "haop doctor")
         terminal.assert_fits(screen)
+        assert "ends the connections once: haop up --yes" in " ".join(screen.split())
 
         shell(stack, copied(screen, r"haop psql .*ordinary_role.*"))
         shell(stack, copied(screen, r"haop psql .*SET LOGGED.*"))

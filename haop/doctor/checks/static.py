@@ -183,7 +183,8 @@ def _pin_hint(facts: Facts, service: str, image: str) -> str:
         short = container.image_id.removeprefix("sha256:")[:12]
         pinned = f"{image}-{short}" if ":" in image.rpartition("/")[2] else f"{image}:build-{short}"
         first = f"docker tag {short} {pinned}; then "
-    return Hint(f'{first}set image = "{pinned}" {where}, then: haop up --yes', "up")
+    restart = "then restart, which ends the connections once"
+    return Hint(f'{first}set image = "{pinned}" {where}; {restart}: haop up --yes', "up")
 
 
 @_check("single-host", runtime="compose")
