@@ -101,6 +101,7 @@ class Containers:
                     continue
                 if details["State"]["Status"] not in _REMOVAL_STATES:
                     self._init_pids[service] = details["State"]["Pid"]
+                    self._volumes.inspected.setdefault(found, details)
                     return details
                 self._await_removal(service, found)
         return None

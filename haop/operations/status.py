@@ -125,10 +125,9 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     }
     with ThreadPoolExecutor(1, "servers") as pool:  # they answer while the features are imported and ask the runtime
         answers = pool.submit(_findings, of_servers if whole else of_disks)
-        hooks = features(of_follower=spec.follows) if whole else []
-        of_features = _begin_features(cluster, status, hooks)
         findings = (*assess(spec, status), *external_files.assess(spec, status), *_findings(of_records))
-        more = of_features()
+        hooks = features(of_follower=spec.follows) if whole else []
+        more = _of_features(cluster, status, hooks)
         findings += (*answers.result(), *more)
     findings = _after_new_passwords(cluster, status, findings, hooks)
     if whole:
@@ -142,20 +141,16 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
 
 
-def _begin_features(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> Callable[[], list[Finding]]:
-    """Start the scripts, which take longest. Returns a call for all findings, in the order of the features."""
+def _of_features(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> list[Finding]:
+    """In the order of the features, whichever answers first."""
 
     def examine(feature: Feature) -> list[Finding]:
         return list(_examined(f"the {feature.name} feature", partial(feature.findings, cluster, status)))
 
     started = {each: in_background(partial(examine, each), name=each.name) for each in hooks if each.runs_scripts}
-
-    def finish() -> list[Finding]:
-        found = {each: examine(each) for each in hooks if each not in started}
-        found |= {each: answer.result() for each, answer in started.items()}
-        return [finding for each in hooks for finding in found[each]]
-
-    return finish
+    found = {each: examine(each) for each in hooks if each not in started}
+    found |= {each: answer.result() for each, answer in started.items()}
+    return [finding for each in hooks for finding in found[each]]
 
 
 def _after_new_passwords(
