@@ -31,7 +31,9 @@ def reach(containers: Containers, volume: str, image: str) -> Path:
             return folder
         host = {"binds": [f"{volume}:/{volume}"], "cap_drop": ["ALL"], "auto_remove": True}
         argv = ("sleep", str(_SECONDS))
-        container = temporary.create(client, image, argv, host, user=f"{os.geteuid()}:{os.getegid()}")
+        user = f"{os.geteuid()}:{os.getegid()}"
+        # Docker takes long to set up even the network "none".
+        container = temporary.create(client, image, argv, host, user=user, network_disabled=True)
         try:
             client.start(container)
             process = client.inspect_container(container)["State"]["Pid"]
