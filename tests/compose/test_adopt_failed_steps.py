@@ -62,7 +62,8 @@ def test_old_container_runs_until_clients_are_admitted_and_the_cluster_until_the
         undo = shop.command("--undo")
         assert fail(undo, "after remove the containers").startswith(f"{RUNS}the cluster")
         shop.assert_served_by("db1")
-        assert fail(undo, _HELPER, lasting=True).endswith("is stopped); remove the cause, then: haop adopt --undo")
+        hint = f"is stopped); remove the cause, then: haop -C {shop.project} adopt --undo"
+        assert fail(undo, _HELPER, lasting=True).endswith(hint)
         assert fail(undo, "after move the data back").startswith(f"{RUNS}{shop.name}-db-1")
         shop.assert_served_by("")
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
