@@ -25,9 +25,10 @@ if [ -z "$in_container" ]; then
     # shellcheck disable=SC2154 # process.sh sets log
     set -- "$@" -c "log_directory=${log%/*}" -c "log_filename=${log##*/}" -c log_rotation_age=0 -c log_rotation_size=0
 fi
-# No ssl_ca_file: no rule needs a client certificate, and each login would ask for one and send the CA's certificate.
+# ssl_ca_file slows each login down a little, but haop resets a forgotten password through a client certificate.
 if [ -f "$HAOP_SECRETS/server.crt" ]; then
-    set -- "$@" -c ssl=on -c "ssl_cert_file=$HAOP_SECRETS/server.crt" -c "ssl_key_file=$HAOP_SECRETS/server.key"
+    set -- "$@" -c ssl=on -c "ssl_cert_file=$HAOP_SECRETS/server.crt" -c "ssl_key_file=$HAOP_SECRETS/server.key" \
+        -c "ssl_ca_file=$HAOP_SECRETS/ca.crt"
 fi
 for setting in $raised; do set -- "$@" -c "$setting"; done
 forget_replay

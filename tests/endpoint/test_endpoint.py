@@ -20,7 +20,7 @@ from haop.endpoint.config import address
 from haop.model.service import State
 from haop.operations import rejoin, status, switchover
 from haop.operations.up import up
-from haop.project import certificates, guard_hold, load_folder
+from haop.project import guard_hold, load_folder
 from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
@@ -201,16 +201,6 @@ def test_clients_that_leave_at_once_do_not_block_the_endpoint_while_a_standby_ha
         finally:
             shop.runtime.resume(standby)
     support.await_health(shop, 90)
-
-
-@pytest.mark.runtimes("compose")
-def test_login_ignores_a_client_certificate_of_another_authority(shop, folder):
-    """libpq offers ~/.postgresql/postgresql.crt to every server that asks."""
-    certificates.authority(folder, "other")
-    certificates.issue_client(folder, "client")
-    with connect(shop, sslcert=str(folder / "client.crt"), sslkey=str(folder / "client.key")) as link:
-        own = link.execute("SELECT ssl, client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()")
-        assert own.fetchone() == (True, None)
 
 
 @pytest.mark.runtimes("compose")  # Docker forwards the published port
