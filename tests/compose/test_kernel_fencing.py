@@ -153,7 +153,7 @@ def test_fence_fails_if_docker_wrongly_reports_an_exit(
         raise PermissionError
 
     with monkeypatch.context() as faking:
-        faking.setattr(containers, "users", lambda *_: [])
+        faking.setattr(containers, "writers", lambda *_: [])
         faking.setattr(containers, "_EXIT_SECONDS", 0.1)
         faking.setattr(pidfd, "kill", refuse)
         with pytest.raises(HaopError, match="which Docker reports as ended"):
