@@ -198,9 +198,10 @@ def test_a_primary_with_a_full_disk_is_not_healthy(shop, command, docker):
         assert command("switchover", "--to", "db1", "--yes").code == 0
     kind, size = docker("exec", "db1", "df", "--output=fstype,size", "-BM", DATA).split()[-2:]
     assert (kind, size) == ("tmpfs", f"{DISK_MB}M"), "only a file system of this test is filled"
+    link = support.connect(shop, "db1", shop.accounts.admin)  # a login may have to write the relation cache's file
     docker("exec", "db1", "sh", "-c", f'head -c {DISK_MB}M /dev/zero >"$PGDATA.filler" || true')
     try:
-        with support.connect(shop, "db1", shop.accounts.admin) as link, pytest.raises(psycopg.errors.DiskFull):
+        with link, pytest.raises(psycopg.errors.DiskFull):
             link.execute("CREATE TABLE public.no_room AS SELECT 1")
         done = command("status")
         assert done.code == 3
