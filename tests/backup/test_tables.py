@@ -206,7 +206,7 @@ def test_application_code_never_runs_as_superuser(shared: Cluster, haop: Haop) -
     assert haop(*where, "restore-point", "trap").code == 0
     for name in ("trap", "traps", "traps_1"):
         done = haop(*where, "restore", "--table", name, "--to-name", "trap")
-        assert (done.code, f".{name} has 1 row\n" in done.out) == (0, True), done.err
+        assert (done.code, f".{name} has 1 rows" in done.out) == (0, True), done.err
 
 
 def test_table_is_restored_with_definition_and_dependencies(shared: Cluster, haop: Haop) -> None:

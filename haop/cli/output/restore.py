@@ -42,9 +42,7 @@ def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery
 
 def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> Result:
     """What was restored, what was left out, and the SQL to move it back by hand."""
-    lines = [
-        f"{table.schema}.{table.name} has {count} {'row' if count == 1 else 'rows'}" for table, count in restored.tables
-    ]
+    lines = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
     if selection.database != spec.database or selection.role:
         lines.append(f"  in the database {selection.database}, owned by {restored.owner}")
     lines += _contents(restored)
