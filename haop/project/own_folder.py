@@ -6,6 +6,7 @@ own folder, because each operator has one.
 """
 
 import json
+import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from haop.system import pids
 
 @dataclass(frozen=True, slots=True)
 class _Record:
-    path: str
+    path: str  # its bytes as UTF-8, because the next command may have another locale
     stamp: str | None  # see `identity.stamp`
 
 
@@ -63,7 +64,7 @@ def take_over(project: Project) -> None:
 
 def remember(project: Project, folder: Path | None) -> None:
     """Record `folder` as the cluster's own; None removes the record."""
-    wanted = _Record(str(folder), identity.stamp(folder)) if folder else None
+    wanted = _Record(os.fsencode(folder).decode(errors="surrogateescape"), identity.stamp(folder)) if folder else None
     for file in _files(project):
         if file.read() != wanted:
             file.write(wanted)
@@ -87,7 +88,7 @@ def _files(project: Project) -> list[RecordFile[_Record]]:
 
 def _places(record: _Record, root: Path) -> Iterator[Path]:
     """The recorded path; then where the folder is if it was moved to `root`, or if one part of its path was renamed."""
-    yield (path := Path(record.path))
+    yield (path := Path(os.fsdecode(record.path.encode(errors="surrogateescape"))))
     moved = [root]
     with suppress(OSError):
         if missing := [each for each in (path, *path.parents) if not each.exists()]:
