@@ -25,7 +25,7 @@ if [ -z "$in_container" ]; then
     # shellcheck disable=SC2154 # process.sh sets log
     set -- "$@" -c "log_directory=${log%/*}" -c "log_filename=${log##*/}" -c log_rotation_age=0 -c log_rotation_size=0
 fi
-# ssl_ca_file slows each login down a little, but haop resets a forgotten password through a client certificate.
+# ssl_ca_file slows each login down a little, but the reset of a forgotten password needs a client certificate.
 if [ -f "$HAOP_SECRETS/server.crt" ]; then
     set -- "$@" -c ssl=on -c "ssl_cert_file=$HAOP_SECRETS/server.crt" -c "ssl_key_file=$HAOP_SECRETS/server.key" \
         -c "ssl_ca_file=$HAOP_SECRETS/ca.crt"
