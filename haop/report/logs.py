@@ -5,13 +5,9 @@ Every entry keeps its time, level and SQLSTATE. Its text stays if it is about th
 
 import re
 from collections.abc import Iterable, Iterator
-from itertools import islice
 
 from psycopg import errors
 
-from haop.guard.config import GuardService
-from haop.model.config.hosts import WATCHER
-from haop.model.config.sidecar import LINK
 from haop.model.service import LogLine
 from haop.report.redaction import HIDDEN, Redactor
 
@@ -37,37 +33,29 @@ _PROGRAM = re.compile(r"(pg_(rewind|basebackup|ctl|controldata|waldump)|initdb|p
 # Of a parameter's value, only a number or a switch stays; and not that of an application, whose name has a dot.
 _AMOUNT = re.compile(r'(parameter "\w+"(?: changed to|:)) "(-?[\d.]{1,12} ?[a-zA-Z]{0,3}|on|off)"$')
 _VALUE = re.compile(r'(parameter "[^"]*"(?: changed to|:)) ".*')
-_TIME = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} ")
+_BEFORE_TIME = re.compile(r"\n(?=\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} )")
 
 
 def entry(line: LogLine, redactor: Redactor, *, of_node: bool) -> str:
     """An entry of a node's log, or of another service's, as lines of text."""
-    first, *more = line.message.split("\n")
     if of_node:
+        first, *more = line.message.split("\n")
         kept = [*_of_node(line, first, more, redactor)]
-    elif line.node in {GuardService.name, LINK} or line.node.startswith(WATCHER):
-        lines = [first, *own_lines(more)] if line.is_decision else own_lines((first, *more))
-        kept = [redactor.text(text) for text in islice(lines, 31)]
-    else:
-        kept = [redactor.text(text) for text in (first, *more[:30]) if not text.startswith("\t")]
+    else:  # an entry without a time is what precedes the first prefix of a log
+        kept = _of_service(line.message if line.at.timestamp() else f"\n{line.message}", redactor) or [HIDDEN]
     code = f" {line.code}{_condition(line.code)}" if line.code else ""
     client = f" ({redactor.text(line.client)})" if line.client else ""
     return f"{line.at.isoformat(timespec='milliseconds')} {line.level.upper()}{code}{client}: " + "\n    ".join(kept)
 
 
-def own_lines(lines: Iterable[str]) -> Iterator[str]:
-    """Of the output of a Python process of haop, the lines that begin an entry, and a traceback's frames and class.
+def guard_file(lines: Iterable[str], redactor: Redactor) -> Iterator[str]:
+    """The log file of a guard that is a process. Its first line may be from the middle of an entry."""
+    for message in _BEFORE_TIME.split("\n" + "\n".join(lines)):
+        yield from _of_service(message, redactor)
 
-    Any other line may continue a quoted message, such as the value of a row.
-    """
-    in_traceback = False
-    for text in lines:
-        if _TIME.match(text) or text.startswith(("Traceback", '  File "')):
-            in_traceback = not _TIME.match(text)
-            yield text
-        elif in_traceback and not text.startswith(" "):
-            in_traceback = False
-            yield text.partition(":")[0]
+
+def _of_service(message: str, redactor: Redactor) -> list[str]:
+    return [text for text in redactor.text(message).split("\n") if text not in {"", HIDDEN}]
 
 
 def _of_node(line: LogLine, first: str, more: list[str], redactor: Redactor) -> Iterator[str]:

@@ -199,7 +199,7 @@ class _Sources:
     def _guard_log(self) -> str:
         with os.fdopen(private_files.regular(self._records / "guard" / "log"), "rb") as file:
             lines = [line.decode(errors="replace") for line in islice(files.newest_first(file), _ENTRIES)]
-        return _lines(map(self.redactor.text, logs.own_lines(reversed(lines))))
+        return _lines(logs.guard_file(reversed(lines), self.redactor))
 
     def _log(self, name: str) -> str:
         places = _required(self._places)

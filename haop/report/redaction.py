@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, quote_plus
@@ -17,7 +18,8 @@ from haop.system.files import shipped
 
 HIDDEN = "[hidden]"
 
-_LONGEST = 2000
+_LONGEST = 8000  # enough for a traceback
+_LONGEST_LINE = 2000
 # After these, the rest of a text is a query, a row or a command line.
 _REST = re.compile(
     r"(\b(?:DETAIL|CONTEXT|STATEMENT|QUERY|LINE \d+|statement|query|was running|command was):"
@@ -26,6 +28,13 @@ _REST = re.compile(
     r"|(?i:(?=\b(?:select\s.*\bfrom|insert\s+into|update\s+\S+\s+set|delete\s+from|values\s*\(|password\s+')))).*",
     re.DOTALL,
 )
+# How the programs that haop runs begin a message: with their name, HAProxy with a level, rclone with a time.
+_PROGRAM = re.compile(
+    r"(haop|pg_[a-z]+|initdb|postgres|psql|zstd|tar|rsync|ssh|(ba)?sh|\S+\.sh|exec \S+"
+    r"|cat|chmod|chown|cp|dd|find|flock|ln|mkdir|mv|rm|setpriv|sync|touch): "
+    r"|\[(NOTICE|WARNING|ALERT)\] |\d{4}/\d\d/\d\d \d\d:\d\d:\d\d [A-Z]+ ?: "
+)
+_FRAME = re.compile(r'Traceback \(most recent call last\):|  File "[^"]+", line \d+(, in \S+)?')
 _CREDENTIALS = re.compile(
     r"""\w+://\S*[@?]\S*|[^\s:]+:\S+@\S+|(?i:\b\w*(?:password|pwd|secret|token|key)\s?=\s?(?:'[^']*'|"[^"]*"|\S+))"""
 )
@@ -54,11 +63,10 @@ class Redactor:
         self._words = _vocabulary() | {word.lower() for name in self._names for word in re.findall(r"[^\W_]+", name)}
 
     def text(self, text: str) -> str:
-        """A message, without what the lists do not allow."""
+        """A message, without what the lists do not allow, and without the further lines of what it quotes."""
         text = self._secrets.sub(HIDDEN, text)[:_LONGEST]
         text = _REST.sub(lambda rest: f"{rest[1]} {HIDDEN}".lstrip(), text)
-        text = _QUOTED.sub(self._quoted, _CREDENTIALS.sub(HIDDEN, text))
-        return _TOKEN.sub(lambda token: token[0] if self._is_allowed(token[0]) else HIDDEN, text)
+        return "\n".join(self._line(line) for line, _ in groupby(_first_lines(text)))
 
     def name(self, text: str) -> str:
         """The name of a machine, user, folder or image, which no list of words has."""
@@ -79,6 +87,10 @@ class Redactor:
             return [self.document(item) for item in value]
         return value if value is None or isinstance(value, int | float) else self.text(str(value))
 
+    def _line(self, line: str) -> str:
+        line = _QUOTED.sub(self._quoted, _CREDENTIALS.sub(HIDDEN, line[:_LONGEST_LINE]))
+        return _TOKEN.sub(lambda token: token[0] if self._is_allowed(token[0]) else HIDDEN, line)
+
     def _quoted(self, match: re.Match[str]) -> str:
         """Messages quote values. Only names stay: those of the cluster, and those of files and settings."""
         inner = match[match.lastindex or 0]
@@ -94,6 +106,29 @@ class Redactor:
             return True
         parts = _WORD.findall(run)  # of a name such as ConnectionRefusedError
         return "".join(parts) == run and all(len(part) > 2 and part.lower() in self._words for part in parts)
+
+
+def _first_lines(text: str) -> Iterator[str]:
+    """The lines that begin a message, and a traceback's frames and class; `HIDDEN` for each other line.
+
+    Any other line may continue a row's value, and the lists allow plain words and numbers.
+    """
+    in_traceback = in_quotes = False
+    for number, line in enumerate(text.splitlines()):
+        if _FRAME.fullmatch(line) and not in_quotes:
+            in_traceback = True
+            yield line
+        elif in_traceback and line.startswith(" "):
+            continue  # a line of the source, whose quotes need not be closed
+        elif in_traceback:
+            in_traceback = False
+            yield line.partition(":")[0]
+        elif number == 0 or (_PROGRAM.match(line) and not in_quotes):
+            yield line
+        else:
+            yield HIDDEN
+        if sum(map(line.count, '"«»')) % 2:
+            in_quotes = not in_quotes
 
 
 def _forms(secret: str) -> Iterator[str]:

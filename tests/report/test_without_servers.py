@@ -67,6 +67,13 @@ def root(folder):
         ("failed: Key (name)=(window) already exists", "failed: Key [hidden]"),
         ("failed: select name from window", "failed: [hidden]"),
         ("-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGByqGSM49/a+b", "-----BEGIN PRIVATE KEY-----\n[hidden]"),
+        ("failed: bad value a\nwindow\n4111 1111", "failed: bad value a\n[hidden]"),
+        ("failed: bad value a\r\ncard: 4111\rwindow", "failed: bad value a\n[hidden]"),
+        ('bad "a\nthe "window" 4111"', 'bad "[hidden]"\n[hidden]'),
+        ("failed\nDETALLE: a\n2026-01-31 08:00:00.000 4111", "failed\n[hidden]"),
+        ("failed\nDETAIL: a\npostgres: window", "failed\n[hidden]"),
+        ("failed: select 4111,\nwindow from a", "failed: [hidden]"),
+        ("failed\npg_rewind: error: no target", None),
         *((f"with {form}.", "with [hidden]") for form in forms("open the/door")[:3]),
     ],
 )
@@ -109,6 +116,12 @@ TRACEBACK = 'Traceback (most recent call last):\n  File "x.py", line 1\n    wind
         ("guard", "{at} ERROR:  haop: cannot connect\nwindow\n4111 1111", "haop: cannot connect"),
         ("link", "{at} ERROR:  haop: cannot connect\nwindow", "haop: cannot connect"),
         (f"{WATCHER}h1", f"{{at}} ERROR:  haop: failed\n{TRACEBACK}", "line 1\n    ValueError"),
+        ("notifier", "{at} ERROR:  haop: cannot connect\nwindow\n4111 1111", "haop: cannot connect"),
+        ("notifier", f"{{at}} ERROR:  haop: failed\n{TRACEBACK}", "line 1\n    ValueError"),
+        ("pooler", '{at} WARNING bad "a\n4111 window"', 'bad "[hidden]"'),
+        ("backup", '{at} LOG:  haop: test\npsql: error: bad "a\npsql: 4111\nwindow"\nmv: no space', "mv: no space"),
+        ("endpoint", "{at} LOG:  haop: start\n[ALERT]    (1) : cannot bind socket", "cannot bind socket"),
+        ("backup", "window\n4111", "LOG: [hidden]"),  # the log was rotated within a message
         ("guard", TRACEBACK, "line 1\n    ValueError"),
         ("backup", "{at} LOG:  haop: receive WAL\npg_receivewal: error: no slot", "pg_receivewal: error: no slot"),
     ],
@@ -147,6 +160,19 @@ def test_an_empty_project_has_a_report(root, haop):
     files = report(haop, root=root)
     assert {"status.json", "doctor.json", "variables.json", "drills.json", "logs"} <= problems(files).keys()
     assert json.loads(files["versions.json"])["haop"]
+
+
+@pytest.mark.usefixtures("no_docker")
+def test_events_and_the_guards_file_lack_the_rest_of_a_quoted_message(root, haop):
+    (root / ".haop/guard").mkdir(parents=True)
+    lines = ("4111 window", "{at} failed: a", "window", "{at} DETAIL: window", "{at} no primary", TRACEBACK)
+    (root / ".haop/guard/log").write_text("\n".join(lines).format(at="2026-01-31 08:00:00.000"))
+    event = {"at": "2026-01-31T08:00:00+00:00", "actor": "guard", "action": "up", "outcome": "failed"}
+    (root / ".haop/events.jsonl").write_text(json.dumps({**event, "detail": "failed: a\n4111 window"}) + "\n")
+    files = report(haop, root=root)
+    assert json.loads(files["events.jsonl"])["detail"] == "failed: a\n[hidden]"
+    kept = files["logs/guard.log"]
+    assert [text in kept for text in ("no primary", "ValueError", "window", "4111")] == [True, True, False, False]
 
 
 @pytest.mark.usefixtures("no_docker")
