@@ -1,9 +1,6 @@
 """Compares haop's backups with Barman and pgBackRest: the same server, data, disk and compression, interleaved.
 
-    python -m benchmarks.backup [compare] [latency] [archiving]     # without an argument: all three
-
-`compare` has times, bytes and memory; `latency` is that of writes during test restores; `archiving` is the throughput
-that the archive costs. HAOP_BENCH_RUNS and HAOP_BENCH_SCALE shorten it; figures are recorded only at the full scale.
+HAOP_BENCH_RUNS and HAOP_BENCH_SCALE shorten it; figures are recorded only at the full scale.
 
 Barman needs a pg_basebackup with zstd, and pgBackRest must know PostgreSQL 18, as 2.60 of Debian forky does. The
 servers' user runs both, and so must be able to read DIR. On Debian 12, with forky among apt's sources:
@@ -19,19 +16,16 @@ servers' user runs both, and so must be able to read DIR. On Debian 12, with for
 
 import os
 import statistics
-import sys
 import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from functools import partial
 from pathlib import Path
 
 import psutil
 
-from benchmarks import backup_costs
 from benchmarks.backup_sides import MAJOR, Barman, Haop, PgBackRest, Side, program, serving
 from benchmarks.figures import Cell, record
 from benchmarks.pgbench import pgbench
@@ -43,7 +37,6 @@ from tests.backup.support import with_repository
 FULL_SCALE = 130  # pgbench scale factor: 2 GB
 SCALE = int(os.environ.get("HAOP_BENCH_SCALE", FULL_SCALE))
 RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "3"))
-PARTS = ("compare", "latency", "archiving")
 _CHANGES = 1000  # transactions of pgbench between a full backup and the incremental one
 _MIB = 2**20
 # PostgreSQL's defaults, instead of the tests' quick settings.
@@ -54,30 +47,10 @@ Meter = Callable[[list[float]], AbstractContextManager[None]]  # appends its mea
 
 
 def main() -> None:
-    parts = sys.argv[1:] or PARTS
-    if not set(parts) <= set(PARTS):
-        raise SystemExit(__doc__)
-    if set(parts) != {"latency"}:
-        program("barman")
-    if "compare" in parts:
-        program("pgbackrest")
-    print(f"backups of PostgreSQL {MAJOR}, pgbench at scale {SCALE}, {RUNS} runs of each in turn", flush=True)
-    if "compare" in parts:
-        compare()
-    if set(parts) == {"compare"}:
-        return
-    with pgbench_cluster(SCALE) as (cluster, folder):
-        run = partial(bench, cluster, "-c", "8", "-j", "2")
-        if "latency" in parts:
-            Haop(cluster).back_up(full=True)
-            backup_costs.latency(cluster, partial(run, "-T", "30", "-R", "200"), RUNS)
-        if "archiving" in parts:
-            costs = backup_costs.archiving(cluster, Barman(cluster, folder), partial(run, "-T", "12"), RUNS)
-            record_row("archiving", costs)
-
-
-def compare() -> None:
     """Measure memory at a tenth of the size and at full size, which also warms up; then measure times and bytes."""
+    program("barman")
+    program("pgbackrest")
+    print(f"backups of PostgreSQL {MAJOR}, pgbench at scale {SCALE}, {RUNS} runs of each in turn", flush=True)
     with three_sides(max(SCALE // 10, 1)) as (cluster, sides):
         small = rounds(cluster, sides, memory, 1)
     with three_sides(SCALE) as (cluster, sides):

@@ -35,7 +35,6 @@ SIDES = {
 }
 _FAULTS = ("switchover", "stop", "kill", "crash", "pause", "host-down", "partition", "partition-peers", "standby")
 _RATE = "{:,.0f}"
-_POOLED = "{:,.0f} errors, {:.2f} s ({:.2f})"
 TABLES = {
     "plain": Table(
         "",
@@ -115,24 +114,6 @@ TABLES = {
             "machine": ("the same for both hosts and the kernel", "{:.1f} %"),
         },
     ),
-    "pooler": Table(
-        "median (slowest)",
-        {"pooler": "through the pooler", "direct": "a list of hosts", "defaults": "PgBouncer's defaults, not paused"},
-        {
-            "switchover-local": ("planned switchover, processes", _POOLED),
-            "switchover-compose": ("planned switchover, Compose", _POOLED),
-        },
-    ),
-    "django": Table(
-        "",
-        {"kit": "haop's kit", "multidb": "django-multidb-router 0.11", "plain": "Django's backend, all hosts"},
-        {
-            "rate": ("requests a second, no failure", "{:,.0f}"),
-            "failed": ("GET pages that failed", _SHARE),
-            "slowest": ("slowest page; p99 is normal again after", "{:.2f} s; {:.2f} s"),
-            "writes": ("first write, later than the database's first", "{:.2f} to {:.2f} s"),
-        },
-    ),
     "backup": Table(
         "medians",
         {"haop": "haop", "Barman": "Barman 3.19", "pgBackRest": "pgBackRest 2.60"},
@@ -143,7 +124,6 @@ TABLES = {
             "stored": ("a full backup on disk", "{:.0f} MiB"),
             "memory-full": ("peak memory of a full backup: 0.2 GB; 2 GB", "{:.0f} MiB; {:.0f} MiB"),
             "memory-restore": ("the same of a restore", "{:.0f} MiB; {:.0f} MiB"),
-            "archiving": ("throughput that archiving costs a saturating pgbench", "{:.1f} %"),
         },
     ),
     "changes": Table(
@@ -156,19 +136,6 @@ TABLES = {
             "table": ("with `--table` of a busy table", "{:.1f} s for {:,} commits"),
             "table-memory": ("peak memory with `--table`", "{:.0f} MiB; {:.0f} MiB"),
             "names": ("processor time to record the names of 500 tables once", "{:.2f} s"),
-        },
-    ),
-    "footprint": Table(
-        "medians (script)",
-        {"local": "processes", "compose": "Compose", "hosts": "three hosts"},
-        {
-            "version": ("`haop --version`; `patronictl --help` (`startup`)", "{:.2f} s; {:.2f} s"),
-            "up": ("`haop up` of a new cluster, images present (`up`, `compose`, `hosts_status`)", "{:.3g} s"),
-            "by-hand": ("the same by hand, without roles, TLS and verification (`up`, `compose`)", "{:.3g} s"),
-            "status": ("`haop status` (`watch`, `hosts_status`)", "{:.2f} s"),
-            "screen": ("`haop status --watch`, of a core (`watch`)", "{:.1f} %"),
-            "false": ("false failovers in 3 minutes of pgbench (`guard 3`)", "{}"),
-            "false-saturated": ("the same in 10 minutes on a saturated machine (`guard 10 --idle`)", "{}"),
         },
     ),
 }

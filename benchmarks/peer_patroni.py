@@ -115,16 +115,6 @@ def patroni_venv(cache: Path) -> Path:
     return venv
 
 
-def same_python(cache: Path) -> str:
-    """Install `patronictl` for this interpreter, so that it and haop are timed on the same Python."""
-    venv = cache / "same-python"
-    _run(sys.executable, "-m", "venv", "--without-pip", str(venv))
-    python = str(venv / "bin" / "python")
-    _run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "patroni[etcd3]", "psycopg[binary]")
-    _run(python, "-m", "compileall", "-q", str(venv / "lib"))
-    return str(venv / "bin" / "patronictl")
-
-
 def open_to_servers(folder: Path) -> None:
     """Make the folder, and let the nodes' user enter it."""
     folder.mkdir(parents=True, exist_ok=True)

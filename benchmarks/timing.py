@@ -1,22 +1,12 @@
 """Times whole processes and prints comparisons."""
 
-import os
 import statistics
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 HAOP = str(Path(sys.executable).with_name("haop"))
-RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "9"))  # fewer than 7 are only a smoke test
-
-
-def wall(argv: Sequence[str], cwd: Path | None = None) -> float:
-    """The wall-clock seconds of a program; its output is discarded."""
-    begun = time.perf_counter()
-    subprocess.run(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=cwd, check=False)
-    return time.perf_counter() - begun
 
 
 def succeeds(argv: Sequence[str]) -> None:
@@ -30,7 +20,7 @@ def succeeds(argv: Sequence[str]) -> None:
         raise SystemExit(f"{' '.join(argv)} ended with code {done.returncode}: {(done.stderr or done.stdout)[-500:]}")
 
 
-def in_turn(sides: Mapping[str, Callable[[], float]], runs: int = RUNS) -> dict[str, float]:
+def in_turn(sides: Mapping[str, Callable[[], float]], runs: int) -> dict[str, float]:
     """The median of each side, run A B A B ..., after one warm-up round."""
     taken: dict[str, list[float]] = {name: [] for name in sides}
     for number in range(runs + 1):

@@ -20,7 +20,7 @@ from haop.project import Project
 _LONGEST_TRANSACTION_SECONDS = 60.0
 _SPARE_CONNECTIONS = 5  # a reconnecting client may briefly hold two slots
 
-# Phases of a failover in seconds: best, typical, worst. benchmarks/README.md has the measurements.
+# Phases of a failover in seconds: best, typical, worst.
 _DETECT_EXIT = (0.0, 0.05, 0.5)  # the guard detects that the process has exited
 _DETECT_HANG = (1.6, 2.0, 3.0)  # a server that hangs: the guard probes it three times
 _FAILOVER = {"local": (0.05, 0.15, 0.7), "compose": (0.1, 0.25, 1.5)}  # fence, promote, reconnect
