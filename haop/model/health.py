@@ -339,6 +339,12 @@ def _unreachable(node: Unreachable) -> Finding:
             hint = Hint(f"pg_rewind cannot repair its data; clone it again: haop rebuild {node.name}", "rebuild")
         case service if service.fenced:
             hint = Hint(f"the guard makes it a standby; if the guard is off: haop rejoin {node.name}", "rejoin")
+        case service if service.problem is Problem.NOT_MOUNTED and service.is_restarting:
+            hint = Hint(
+                f"mount it; {node.name} then starts by itself. If the disk is lost, remove the container of "
+                f"{node.name} on its host (docker rm --force), then: haop up",
+                "up",
+            )
         case service if service.state is State.PAUSED:
             hint = Hint(
                 "it is paused; resume it: haop up; or, if it is the primary, replace it: haop failover",

@@ -1,6 +1,6 @@
 """Findings about Patroni and etcd: their health, and members or passwords that differ from the project's."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -11,7 +11,7 @@ from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.etcd import client
 from haop.etcd.client import Health
 from haop.etcd.https import SECONDS
-from haop.model.config.hosts import VOTER
+from haop.model.config.hosts import TUNNEL, VOTER
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import SILENT_HOST
@@ -43,6 +43,8 @@ def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
 
     # A host that is known to be unreachable has already cost one timeout.
     gone = {nodes.spec.host_of(node.name) for node in status.nodes if node.service.state is State.UNKNOWN}
+    if any(status.reachable):
+        yield from _stopped_host_services(nodes, gone)
     timeouts = [_SILENT_SECONDS if voter in gone else SECONDS for voter in hosts.voters]
     found = client.health_of(nodes.voters(), tls, timeouts)
     if Health.FULL in found.values():
@@ -64,6 +66,21 @@ def require_no_space_alarm(nodes: PatroniNodes) -> None:
     """
     if Health.FULL in client.health_of(nodes.voters(), nodes.project.tls).values():
         raise Refused(_FULL.message, hint=_FULL.hint)
+
+
+def _stopped_host_services(nodes: PatroniNodes, silent_hosts: Collection[str]) -> Iterator[Finding]:
+    for name in nodes.spec.watchers_and_tunnels:
+        if (host := nodes.spec.host_of(name)) in silent_hosts:
+            continue
+        if nodes.runtime.state(name).state in {State.RUNNING, State.UNKNOWN}:
+            continue
+        # A watcher endangers no write, and a hint would change the exit code of --strict.
+        message = f"{name} is not running: a failover from {host} takes longer until you run haop up"
+        finding = Finding(code="host-service-down", severity=Severity.INFO, node=name, message=message)
+        if name.startswith(TUNNEL):
+            message = f"{name} is not running: the endpoints cannot reach the nodes on {host}"
+            finding = replace(finding, severity=Severity.WARNING, message=message, hint=only_up("start it"))
+        yield finding
 
 
 def _pause(nodes: PatroniNodes, members: Sequence[Endpoint]) -> Iterator[Finding]:

@@ -210,6 +210,10 @@ class ClusterSpec:
         return tuple(dict.fromkeys(str(node.host) for node in self.nodes if self.hosts.tunnels))
 
     @property
+    def watchers_and_tunnels(self) -> tuple[str, ...]:
+        return (*(WATCHER + host for host in self.watched_hosts), *(TUNNEL + host for host in self.tunnel_hosts))
+
+    @property
     def logical(self) -> bool:
         """Whether haop.toml turns logical replication on."""
         return self.parameters.get("wal_level") == "logical"
