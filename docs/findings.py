@@ -18,7 +18,7 @@ HEAD = """\
 <!-- Written by docs/findings.py. Do not edit: change haop/catalogue/, then run it again. -->
 
 A finding is a problem that haop has found. `haop status` and `haop doctor` print its code, and this page explains each
-code: what it means, why it matters, what haop has done about it, and what you should do. `haop explain CODE` prints the
+code: what it means, what haop has done about it, and what you should do. `haop explain CODE` prints the
 same section in your terminal.
 
 A finding is an **error** (it affects clients now, or at the next failure), a **warning** (you have less than you
@@ -32,9 +32,7 @@ INTRODUCTIONS = {
 `haop doctor` shows these findings too, and `haop up` prints them at the end. Only `haop up` and `haop doctor` report
 [restart-needed](#restart-needed) and [not-in-haop-toml](#not-in-haop-toml).""",
     DOCTOR: """\
-`haop doctor` also works while the cluster is down. Checks that cannot run are listed as "not examined", never as
-"passed". `haop doctor --fix` fixes what is safe to fix; the sections below say where. `haop status` does not show these
-findings, but the guard looks once a minute for those that have an alert.""",
+`haop status` does not show these findings, but the guard looks once a minute for those that have an alert.""",
     "Reported only by an alert": "`haop status` does not show these. The alerts are in [Monitoring](monitoring.md).",
     "Found by haop check": 'The outcome "different" leads to exit code 3, and "not compared" to 5.',
 }

@@ -44,10 +44,10 @@ class Entry:
 
     code: str
     title: str  # what is true while the finding is absent
-    reason: str  # why haop looks for it
+    reason: str  # why haop looks for it; only `haop doctor` prints it
     severities: Sequence[Severity]
-    meaning: str  # with several severities, it says which one applies when
-    action: str = ""  # what haop has done about it
+    meaning: str  # what is wrong, and what follows from it; with several severities, which one applies when
+    action: str = ""  # what haop has done about it; "nothing" only where an operator would expect more
     remedy: str
     notes: str = ""
     alerts: Sequence[AlertRule] = ()  # the first that matches; none: it raises no alert

@@ -63,7 +63,7 @@ def _key(text: str) -> str:
 def _findings(chapter: str, entries: Mapping[str, catalogue.Entry]) -> Iterator[Explanation]:
     for entry in entries.values():
         severity = "" if entry.meaning.startswith("**") else f"**{entry.severities[0]}.** "
-        items = {"Why it matters": entry.reason, "haop did": entry.action, "Do": entry.remedy, "Alert": _alerts(entry)}
+        items = {"haop did": entry.action, "Do": entry.remedy, "Alert": _alerts(entry)}
         items["Reported instead of"] = ", ".join(map(_effect, entry.hides))
         bullets = "\n".join(f"- {name}: {' '.join(text.split())}" for name, text in items.items() if text)
         parts = (f"{severity}{entry.meaning}", bullets, entry.notes)
