@@ -321,6 +321,16 @@ def error_in_hint(words: list[str]) -> str | None:
     return "NODE is missing" if needs and not re.match(r"NODE|db\d|\$HAOP_NODE", words[0] if words else "") else None
 
 
+def test_the_section_of_a_command_names_all_its_options() -> None:
+    """Also those that the page explains elsewhere."""
+    for section in (DOCS / "commands.md").read_text().split("\n## ")[1:]:
+        name, command = section.partition("\n")[0], command_tree()
+        for word in name.split()[1:]:
+            command = command.commands[word]
+        options = {each for it in command.params if not it.hidden for each in it.opts if each.startswith("--")}
+        assert options <= set(re.findall(r"--[a-z-]+", section)), name
+
+
 def test_exit_codes_are_listed_once() -> None:
     for section in (DOCS / "commands.md").read_text().split("\n## ")[1:]:
         assert section.count("Exit codes:") <= 1, section.partition("\n")[0]
