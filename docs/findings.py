@@ -17,9 +17,7 @@ HEAD = """\
 
 <!-- Written by docs/findings.py. Do not edit: change haop/catalogue/, then run it again. -->
 
-A finding is a problem that haop has found. `haop status` and `haop doctor` print its code, and this page explains each
-code: what it means, what haop has done about it, and what you should do. `haop explain CODE` prints the
-same section in your terminal.
+A finding is a problem that `haop status` or `haop doctor` reports. `haop explain CODE` prints its section of this page.
 
 A finding is an **error** (it affects clients now, or at the next failure), a **warning** (you have less than you
 configured), or an **info** (the cluster still counts as healthy). [Alerts](metrics.md#alerts) have delays and
