@@ -18,7 +18,7 @@ HEAD = """\
 <!-- Written by docs/adoption_codes.py. Do not edit: change haop/catalogue/adoption.toml, then run it again. -->
 
 [haop adopt](adopt.md) turns an existing PostgreSQL container into a cluster. This page lists every code in its plan and
-its `--json` output. Take a backup first: the adoption moves your only copy of the data.
+its `--json` output.
 
 ## Reasons for refusal"""
 REFUSALS = {
@@ -26,14 +26,10 @@ REFUSALS = {
     "dump": "These apply only to [14 and older](adopt.md#postgresql-14-and-older):",
     "in-place": "These apply only to a service that is adopted in place:",
 }
-NOTES = """\
-## Notes in the plan
-
-None of these stops the adoption. A note on a risk to your data, or to the access to them, is in every plan.
-`--dry-run`, `-v` and `--json` show all notes in full.
-
-| code | means | in every plan |
-|---|---|---|"""
+NOTES = {
+    True: "No note stops the adoption. These concern a risk to your data or to their access, and are in every plan:",
+    False: "`--dry-run`, `-v` and `--json` show all notes in full, and add these:",
+}
 FATES = (
     "The nodes get it; of `deploy`, only the limits.",
     "It stays with the service, which is the endpoint.",
@@ -60,9 +56,11 @@ def page() -> str:
         lines += [f"\n{introduction}\n\n| code | the database | do |\n|---|---|---|"]
         refusals = (each for each in catalogue.remarks("refusals") if each.only == only)
         lines += [row(f"`{each.code}`", each.meaning, each.remedy) for each in refusals]
-    lines += [f"\n{NOTES}"]
-    for note in catalogue.remarks("notes"):
-        lines += [row(f"`{note.code}`", note_text(note), "yes" if note.brief else "no")]
+    lines += ["\n## Notes in the plan"]
+    for brief, introduction in NOTES.items():
+        lines += [f"\n{introduction}\n\n| code | means |\n|---|---|"]
+        notes = (each for each in catalogue.remarks("notes") if bool(each.brief) is brief)
+        lines += [row(f"`{each.code}`", note_text(each)) for each in notes]
     lines += ["\n## Keys of the service\n\n| what becomes of it | keys of Compose |\n|---|---|"]
     for fate, text in zip(Fate, FATES, strict=True):
         lines += [row(text, ", ".join(f"`{key}`" for key in KEYS if KEYS[key] is fate))]

@@ -48,6 +48,7 @@ OPTIONS_AS_IN = {
     "haop drill restore": "haop drill failover",
     "haop drill suite": "haop drill failover",
     "haop copy": "haop restore",
+    "haop up": "haop restore",
 }
 
 

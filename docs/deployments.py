@@ -48,8 +48,7 @@ LIMITS = """\
 | what | why | instead |
 |---|---|---|"""
 FOOT = """
-[Where the nodes run](runtimes.md) describes processes and Compose in detail. `haop drill list` shows which
-[drills](drills.md) your cluster can run.
+[Where the nodes run](runtimes.md) describes processes and Compose in detail.
 """
 
 _LATER = "once promoted"

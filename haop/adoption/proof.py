@@ -1,6 +1,7 @@
 """The adoption proves itself from the application's network.
 
-It tries a throwaway node before anything stops, and the real one while the clients wait.
+It tries a throwaway node before anything stops, and the real one while the clients wait. The adoption is undone if a
+session of the application's role has other settings afterwards.
 """
 
 import json

@@ -3,7 +3,8 @@
 Patroni renews the lease of its leader key, and trusts its cached copy of the key. The watchers delete only the key: to
 revoke the lease is no part of a transaction, and could hit a later term. So a former leader whose partition ends within
 its lease could promote itself again. It could acknowledge nothing, but its timeline would have the number of the new
-primary's, and Patroni would never rewind it.
+primary's, and Patroni would never rewind it. That still happens if etcd does not answer this check; the node then needs
+`haop rejoin`.
 """
 
 import logging

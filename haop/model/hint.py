@@ -1,6 +1,19 @@
 """A hint that asks for a command which changes the cluster. Decisions read its commands, never its text.
 
 Any other hint is a plain string.
+
+Two places search a whole message, and choose only words by it. `cluster/disks.py` looks for the system's text for a
+full disk, which any program or log may have supplied. `monitoring/messages.py` recognises one kind of loss in a stored
+finding, which has no field for it. Besides, `with_folder` adds `-C` to the commands in an adoption's hints.
+
+Released versions have stored these texts, and haop reads them again, so their words must not change:
+
+- "timeline N of the primary ends at LSN," in the mark of an unusable backup (`backup/repository.py`, offsite_copy.sh);
+- "a file differs" in the same mark (take.sh);
+- "--restart=" in `undo` of an adoption's record (`adoption/record.py`);
+- "from PostgreSQL N" in the event `upgrade` (`adoption/undo.py`);
+- "HAProxy was killed" in the endpoint's log (`endpoint/findings.py`);
+- "those of before are in" in a node's log (`backup/restore.py`).
 """
 
 import re

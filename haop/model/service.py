@@ -76,6 +76,7 @@ class Service:
     user: str | None = None
     reloads: bool = False  # it notices changed secrets by itself, and needs no restart for them
     # It needs an init process: its program does not reap children, or as process 1 would ignore an early stop signal.
+    # As process 1, PostgreSQL would also inherit every orphan, and take its death for the crash of a session.
     reaps: bool = False
     relays: bool = False  # queries pass through it, so it gets the share of the CPU that a node has
     capabilities: tuple[str, ...] = ()  # Linux capabilities; all others are dropped

@@ -1,4 +1,8 @@
-"""The one function that changes which configuration a cluster runs."""
+"""The one function that changes which configuration a cluster runs.
+
+A `Project` has the texts of `haop.toml` and `.env`, so a command does not load them again. haop changes them in memory
+with `Cluster.edited`. `apply` makes the same edits in the folder's files, and returns the new cluster.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,4 +1,9 @@
-"""What the folder asks of a cluster. No edit of it undoes what has happened to the cluster: only a command does."""
+"""What the folder asks of a cluster. No edit of it undoes what has happened to the cluster: only a command does.
+
+Records are migrated under the lock, by commands that change something. `haop status` stores only two observations: over
+hosts the open losses, and a password that an adopted application has set by itself. A restore needs that password even
+if no server is left to confirm it.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace

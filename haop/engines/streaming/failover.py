@@ -1,4 +1,14 @@
-"""Replace a failed primary: fence, salvage, promote, in this order."""
+"""Replace a failed primary: fence, salvage, promote, in this order.
+
+A fence is a marker beside the data, which the node script reads, and a line in postgresql.auto.conf that makes
+PostgreSQL itself refuse to start. The marker's disk space is reserved, so that a full disk cannot prevent a fence. The
+marker is flushed, read back, and checked again just before the promotion.
+
+With sync, no standby is promoted if the record of who may have confirmed commits can be neither written nor removed.
+
+Nothing delays the replay before a promotion: paused replay is resumed, sessions that block it are ended, and a replay
+delay is suspended. The settings are restored afterwards, even if haop was killed in between.
+"""
 
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,9 @@
-"""Fences containers: kills them, marks their data, and prevents their restart."""
+"""Fences containers: kills them, marks their data, and prevents their restart.
+
+Docker reports an exit after about 60 ms, and then answers no request about the container for 200 ms. As a service or as
+root, the guard therefore kills the processes and reads the volume itself. It can promote while Docker is still busy,
+because whatever Docker starts again reads the marker. Any other guard waits for Docker, which adds about half a second.
+"""
 
 import logging
 import os

@@ -1,4 +1,13 @@
-"""The volume that mirrors the cluster's home, and the way back from it: see `templates/common/home.sh`."""
+"""The volume that mirrors the cluster's home, and the way back from it: see `templates/common/home.sh`.
+
+The home itself is a folder, because the user's commands and the guard must take the same locks, and only root can enter
+Docker's volumes. A record reaches the volume before a command or the guard acts on it; the audit trail and the trends
+follow within five seconds while the guard runs. For a user other than root, a command opens the volume through a
+short-lived container. If that fails, the command warns and goes on, and the guard copies its records.
+
+`haop down --volumes` and `haop adopt --undo` delete the volume, so that the home does not come back. The file
+`CLUSTER_ID.undone` has no mirror.
+"""
 
 from contextlib import suppress
 from functools import partial
