@@ -7,6 +7,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from haop.agent import data_directory
+
+_NOT_MOUNTED = 72  # haop knows this exit code
 _CONFIG = "/etc/haop/patroni.yml"
 # Not in this interpreter: Patroni's child processes would run the launcher again, as their main module.
 _RUN = "import sys; sys.path[0] = '/etc/haop/haop.zip'; from haop.agent.patroni import main; main()"
@@ -24,8 +27,20 @@ def main() -> None:
         signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a reload must not end a Patroni that is starting
     config = patroni_config()
+    _prepare(Path(config["postgresql"]["data_dir"]))
     if config.get("haop", {}).get("fast_failover"):
         from haop.agent import etcd, fast_failover  # noqa: PLC0415 - would delay the start of every other node
 
         fast_failover.await_cut(etcd.Keys.of_patroni(config), config["name"])
     os.execv(sys.executable, (sys.executable, "-c", _RUN, _CONFIG, *sys.argv[1:]))  # noqa: S606 - a fixed program
+
+
+def _prepare(data: Path) -> None:
+    """A container sees a later mount only after a restart, so it exits instead of waiting."""
+    if not data_directory.is_mounted(data):
+        from haop.agent.keeper import log  # noqa: PLC0415 - see above
+
+        log("the disk of this node's volume is not mounted")
+        sys.exit(_NOT_MOUNTED)
+    data_directory.remember_mount(data)
+    data_directory.remove_stale_locks(data)

@@ -101,6 +101,17 @@ def deleted_leader_keys(cluster: Cluster) -> int:
     return sum("its key is deleted" in line.message for line in cluster.runtime.logs(watchers))
 
 
+def test_killed_node_starts_although_its_lock_files_name_living_processes(shop: Cluster) -> None:
+    """Patroni makes PostgreSQL ignore only the ID in postmaster.pid, not another one in the socket's lock file."""
+    node = support.standby_of(shop)
+    as_thread = """patroni=$(cut -d ' ' -f 1 /proc/1/task/1/children)
+        sed -i "1s/.*/$((patroni + 3))/" /var/run/postgresql/.s.PGSQL.*.lock"""
+    shop.runtime.containers(node).execute(node, "sh", "-ec", as_thread)
+    shop.runtime.kill(node)
+    shop.runtime.start(shop.services()[node])
+    support.await_health(shop)
+
+
 def test_a_rolling_restart_ends_healthy(haop: Haop, shop: Cluster) -> None:
     before = {node.name: node.server.started_at for node in shop.engine.observe().reachable}
     done = haop("-C", str(shop.project.root), "restart", "--rolling", "--yes")
