@@ -10,7 +10,7 @@ from haop.model.part import Kind, Part, named
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 
-_OF_A_SERVICE = {"unreachable", "fenced", "cut-off", "not-streaming", "addon-down"}
+_OF_A_SERVICE = {"unreachable", "fenced", "cut-off", "not-streaming", "addon-down", "host-service-down"}
 _GUARD = "guard"
 
 
@@ -37,6 +37,8 @@ def explained(
 def _is_effect(spec: ClusterSpec, finding: Finding, missing: Mapping[str, Collection[Part]]) -> bool:
     if finding.code == "no-primary":
         return any(node.name in missing for node in spec.nodes)
+    if finding.code == "etcd-silent":
+        return any(name in missing for name in spec.voters)
     if finding.code == "guard-absent":
         return _GUARD in missing
     return finding.code in _OF_A_SERVICE and finding.node in missing

@@ -29,6 +29,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import SILENT_HOST
 from haop.model.hint import only_up
+from haop.model.part import Part
 from haop.model.service import DiskFacts, LogLine, Service, ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.monitoring.config import CLIENT_FILES
@@ -109,6 +110,9 @@ class ReportedRuntime(HostsRuntime):
         """Only the recent errors of writes on a standby."""
         for name in filter(self._has_report, names):
             yield from log.parse(self._report(name)["read_only_errors"].get(name, ()), name)
+
+    def missing_parts(self) -> Mapping[str, set[Part]]:
+        return {}
 
     def has_newer_secrets(self) -> bool:
         return False

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
@@ -24,6 +24,7 @@ PEER = "haop.peer"  # haop's certificate for the peer port. It names no address:
 SETTINGS = PurePosixPath("etcd.yaml")
 _DATA = PurePosixPath("/data/etcd/member")
 _START_SECONDS = 60.0
+_EXIT_SECONDS = 10.0  # a member that the others refuse exits sooner
 
 
 class Member(NamedTuple):
@@ -143,7 +144,7 @@ def changes(
     Args:
         members: the current members of etcd.
         wanted: the URL of each service of haop.toml.
-        blank: services without data. They have lost their Raft state, so etcd refuses them under their old identity.
+        blank: services without usable data. They have lost their Raft state, so etcd refuses their old identity.
         silent: services whose hosts do not answer; they stay as they are.
         alive: the members that answer.
 
@@ -186,7 +187,7 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
     tls, wanted = nodes.project.tls, urls(nodes)
     members = list_members(nodes.voters(), tls)
     silent = [name for name in wanted if nodes.runtime.state(name).state is State.UNKNOWN]
-    blank = [name for name in wanted if name not in silent and not has_data(nodes, name)]
+    blank = [name for name in wanted if name not in silent and (not has_data(nodes, name) or _exits(nodes, name))]
     steps = changes(members, wanted, blank=blank, silent=silent, alive=())
     if steps:  # liveness changes only the order, and probing a dead member takes seconds
         alive = [member for member in members if client.has_quorum(member.endpoint, tls)]
@@ -206,6 +207,24 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
                 remove(nodes.voters(), tls, step)
                 await_majority(nodes)  # it may have been etcd's leader
     return tuple(step for step in steps if isinstance(step, str))
+
+
+def _exits(nodes: PatroniNodes, name: str) -> bool:
+    """Whether a member keeps exiting, as on the data of a former membership that a late disk has brought back."""
+
+    def restarts() -> int:
+        found = nodes.hosts.containers(name).inspect(name)
+        return int(found["RestartCount"]) if found else 0
+
+    before = restarts()
+    with suppress(DeadlineExceeded):
+        wait_until(
+            lambda: has_majority(nodes, name) or restarts() > before,
+            deadline=_EXIT_SECONDS,
+            pause=0.2,
+            waiting_for=f"{name} to answer",
+        )
+    return restarts() > before and not has_majority(nodes, name)
 
 
 def _join(nodes: PatroniNodes, service: Service, progress: Progress) -> None:

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 _BATCH_SECONDS = 0.2
 _LINES_AT_FIRST = 10_000
-_NOT_MOUNTED = 72  # the exit code in templates/backup/common.sh
-# Docker has no codes for a failed start. Only the wording of a finding depends on this.
-_NO_SOURCE = re.compile(r"mount.*(no such file or directory|does not exist)")
+_NOT_MOUNTED = 72  # the exit code in templates/backup/common.sh and haop/agent/start.py
+# Docker has no codes for a failed start. Only the wording of a message depends on this.
+NO_SOURCE = re.compile(r"mount.*(no such file or directory|does not exist)")
 _ZERO_TIME = "0001-01-01"
 
 
@@ -43,7 +43,7 @@ def stopped_state(state: Mapping[str, Any], image: str) -> ServiceState:
 def _problem(state: Mapping[str, Any]) -> Problem | None:
     if state["OOMKilled"]:
         return Problem.OUT_OF_MEMORY
-    if (state["Restarting"] and state["ExitCode"] == _NOT_MOUNTED) or _NO_SOURCE.search(state["Error"]):
+    if (state["Restarting"] and state["ExitCode"] == _NOT_MOUNTED) or NO_SOURCE.search(state["Error"]):
         return Problem.NOT_MOUNTED
     kind = port_errors.classify(state["Error"])
     return kind.problem if kind else None

@@ -18,12 +18,13 @@ from haop.model import admission
 from haop.model.config.hosts import ALL_ADDRESSES, PROXY, TUNNEL, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
+from haop.model.part import Part
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project, applied, shared_configuration
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
-from haop.runtimes.hosts import deployment, faults, init_scripts, shared_files, ssh, staging
+from haop.runtimes.hosts import deployment, faults, init_scripts, parts, shared_files, ssh, staging
 from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.stack import HostStack, on_each
@@ -186,6 +187,9 @@ class HostsRuntime(Runtime):
             init_scripts.provide(self._project, self._stacks)
             self.admit()
         return outdated
+
+    def missing_parts(self) -> Mapping[str, set[Part]]:
+        return parts.missing(self._project, self._stacks)
 
     def share_configuration(self) -> None:
         shared_configuration.write(self._project)

@@ -5,9 +5,9 @@ import io
 import re
 import socket
 import tarfile
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
@@ -16,10 +16,10 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config.hosts import VOTER, WATCHDOG, HostSpec, watchdog_hint
 from haop.model.config.spec import node_image
-from haop.model.hint import only_up
+from haop.model.hint import Hint, only_up
 from haop.model.service import Kind, Service
 from haop.project import Project, applied
-from haop.runtimes.compose import preflight
+from haop.runtimes.compose import logs, preflight
 from haop.runtimes.hosts import ssh
 from haop.system import package
 from haop.system.clock import SYSTEM_CLOCK
@@ -173,7 +173,8 @@ class HostStack:
         running = [name for name in outdated if existing[name]["State"]["Running"]]
         if due := [name for name in services if name not in existing or (name in outdated and name not in running)]:
             self.compose.build([services[name] for name in due], self.containers.has_image, report)
-            self.compose.run("up", "--no-start", "--no-deps", *due, report=report)
+            with self._naming_missing_folder(*(services[name] for name in due)):
+                self.compose.run("up", "--no-start", "--no-deps", *due, report=report)
             for name in (name for name in due if services[name].runs_haop):
                 self._provide_package(name)  # at once: a recreated node must start even if this command gets no further
             self.check_etcd()  # after `haop down` its volume can be read only now
@@ -193,8 +194,12 @@ class HostStack:
     def provide(self, service: Service) -> bool:
         """Write the files of a service into its own volume. Returns whether they have changed."""
         shared, secrets = self._files_of(service)
-        if self._has_digest(service.name, secrets[_DIGEST]):
-            return False
+        with self._naming_missing_folder(service):
+            if self._has_digest(service.name, secrets[_DIGEST]):
+                return False
+        # Docker finds no file at all in a container whose folder is missing.
+        if (folder := _folder_of(service)) and not self.containers.files.modified(service.name, FILES):
+            raise self._no_folder(folder)
         if service.runs_haop:
             self._provide_package(service.name)
         owner = _owner(service.user)
@@ -202,6 +207,20 @@ class HostStack:
             self.containers.files.put(service.name, FILES, packed(shared, owner, 0o444))
         self.containers.files.put(service.name, FILES, packed(secrets, owner))
         return True
+
+    @contextmanager
+    def _naming_missing_folder(self, *services: Service) -> Iterator[None]:
+        try:
+            yield
+        except HaopError as error:
+            for folder in filter(None, map(_folder_of, services)):
+                if folder in error.reason and logs.NO_SOURCE.search(error.reason):
+                    raise self._no_folder(folder) from error
+            raise
+
+    def _no_folder(self, folder: str) -> HaopError:
+        hint = Hint("mount its disk, create it, or name another folder in haop.toml; then: haop up", "up")
+        return HaopError(f"there is no folder {folder} on {self.host.name}", hint=hint)
 
     def _provide_package(self, service: str) -> None:
         """Root owns it: a drill's helper runs a node's copy as root, so the node must not be able to change it."""
@@ -278,6 +297,10 @@ def packed(files: Mapping[str, str | bytes], owner: int, mode: int = 0o400) -> b
             entry.mtime = SYSTEM_CLOCK.now().timestamp()  # a server reloads a file whose mtime has changed
             archive.addfile(entry, io.BytesIO(content))
     return packed.getvalue()
+
+
+def _folder_of(service: Service) -> str | None:
+    return service.volume.source if service.volume else None
 
 
 def _owner(user: str | None) -> int:

@@ -1,0 +1,36 @@
+"""Finds the containers and data volumes that were removed from the hosts, as by a prune."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+
+from haop.errors import HostUnreachable
+from haop.model.part import Kind, Part
+from haop.project import Project, guard_hold, replacement
+from haop.runtimes.hosts import deployment
+from haop.runtimes.hosts.stack import HostStack, on_each
+
+
+def missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str, set[Part]]:
+    """By service, on the hosts that answer. Nothing while a command has yet to create the services."""
+    if not deployment.read(project).has_database or replacement.pending(project):
+        return {}
+    spec, is_down = project.spec, guard_hold.down_since(project)
+    with_data = {*(node.name for node in spec.nodes), *spec.voters}
+    services = {*with_data, *spec.watchers_and_tunnels, *spec.sidecars} - {*spec.application.sidecars}
+    found: dict[str, set[Part]] = {}
+
+    def removed(stack: HostStack, name: str) -> Iterator[Part]:
+        if not stack.containers.inspect(name):
+            if not is_down:  # `haop down` removes the containers
+                yield Part(Kind.CONTAINER, f"{spec.name}-{name}-1")
+            if name in with_data and not stack.containers.volume_exists(name):
+                yield Part(Kind.VOLUME, f"{spec.name}_{name}")
+
+    def look(stack: HostStack) -> None:
+        for name in services:
+            if spec.host_of(name) == stack.host.name and (parts := set(removed(stack, name))):
+                found[name] = parts
+
+    with suppress(HostUnreachable):
+        on_each(stacks, look)
+    return found
