@@ -1,7 +1,9 @@
 """A client for etcd's JSON gateway: keys, the audit journal, member health, the NOSPACE alarm; etcd's log format."""
 
 import json
+import math
 import re
+import time
 from base64 import b64decode
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -12,14 +14,14 @@ from itertools import repeat
 from pathlib import Path
 from typing import Any
 
-from haop.agent.transport import encoded
+from haop.agent.transport import Response, encoded
 from haop.errors import ConnectionFailed
 from haop.etcd import https
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import EtcdMemberFacts
 from haop.model.service import Endpoint
 
-_SILENT: set[Endpoint] = set()  # members that did not answer their last request
+_SILENT: dict[Endpoint, float] = {}  # members that did not answer their last request, and since when
 _FSYNC = "etcd_disk_wal_fsync_duration_seconds"
 _LEVELS = {"debug": "DEBUG", "info": "INFO", "warn": "WARNING", "error": "ERROR", "fatal": "FATAL"}
 _OMITTED = {"caller", "logger", "stacktrace"}  # locations in etcd's source code
@@ -42,8 +44,11 @@ def members(spec: ClusterSpec) -> list[Endpoint]:
 
 
 def silent_last(members: Iterable[Endpoint]) -> list[Endpoint]:
-    """Sort members that failed their last request to the end: a host that is down costs a timeout per request."""
-    return sorted(members, key=lambda member: member in _SILENT)
+    """Sort members that failed their last request to the end: a host that is down costs a timeout per request.
+
+    The longest silence comes last: a member without quorum lets some requests time out, but answers others.
+    """
+    return sorted(members, key=lambda member: -_SILENT.get(member, math.inf))
 
 
 def request(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -61,12 +66,10 @@ def request(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping
     silent, refused = ConnectionFailed("etcd has no members"), list[ConnectionFailed]()
     for member in silent_last(members):
         try:
-            response = https.request(member, tls, f"/v3/{path}", method="POST", document=document)
+            response = _ask(member, tls, f"/v3/{path}", method="POST", document=document)
         except ConnectionFailed as error:
             silent = error
-            _SILENT.add(member)
             continue
-        _SILENT.discard(member)
         if response.accepted and isinstance(response.body, dict):
             return response.body
         refused.append(ConnectionFailed(f"etcd on {member}: {response.body}"))
@@ -172,11 +175,9 @@ def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list
 def has_quorum(member: Endpoint, tls: Path, seconds: float = https.SECONDS) -> bool:
     """Whether a member answers in time and has a leader, which implies quorum."""
     try:
-        response = https.request(member, tls, "/health", seconds=seconds)
+        response = _ask(member, tls, "/health", seconds=seconds)
     except ConnectionFailed:
-        _SILENT.add(member)
         return False
-    _SILENT.discard(member)
     return isinstance(response.body, dict) and response.body.get("health") == "true"
 
 
@@ -244,10 +245,21 @@ def as_postgres(line: str) -> str:
     return f"{at:%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03} UTC [1] {level}:  {' '.join(text.split())}"
 
 
+def _ask(member: Endpoint, tls: Path, path: str, **options: Any) -> Response:
+    """Send one request, and note for `silent_last` whether the member answered."""
+    try:
+        response = https.request(member, tls, path, **options)
+    except ConnectionFailed:
+        _SILENT.setdefault(member, time.monotonic())
+        raise
+    _SILENT.pop(member, None)
+    return response
+
+
 def _transact(members: Sequence[Endpoint], tls: Path, document: Mapping[str, Any], seconds: float) -> Any:
     for member in silent_last(members):
         with suppress(ConnectionFailed):
-            response = https.request(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
+            response = _ask(member, tls, "/v3/kv/txn", method="POST", document=document, seconds=seconds)
             if response.accepted:
                 return response.body
     raise ConnectionFailed("no member of etcd answers")

@@ -104,6 +104,7 @@ FAILOVER = Alert(
     "A standby has replaced the primary",
     expression="time() - haop_last_failover_timestamp_seconds < 600",
 )
+HOST_SILENT = Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer")
 SOURCE_LOST = Alert(
     "HaopSourceLost", "critical", 15, "The machine that takes the writes does not answer, or has no primary"
 )
@@ -116,7 +117,7 @@ ALERTS = (
     GUARD_ABSENT,
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour"),
     FAILOVER,
-    Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node }} does not answer"),
+    HOST_SILENT,
     SOURCE_LOST,
     Alert("HaopSourceStopped", "warning", 2 * _MINUTE, "The database was stopped, and has not been started again"),
     Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over"),

@@ -40,8 +40,7 @@ class Election:
         """Whether this notifier is to send. With `ask`, by an answer of this moment: its host may have been cut off."""
         if ask:
             self._ask(claims=False)
-        is_alone = time.monotonic() - self._answered_at > _LEASE_SECONDS
-        is_sender = is_alone or self._holder in {self._name, None}
+        is_sender = self._is_alone() or self._holder in {self._name, None}
         if self._was_sender and not is_sender:
             self._known = None  # what it has found meanwhile does not count
         self._was_sender = is_sender
@@ -49,6 +48,8 @@ class Election:
 
     def news(self) -> str | None:
         """The shared state, if another notifier has written it since this one last saw it."""
+        if self._is_alone():
+            return None
         with self._lock, suppress(ConnectionFailed):
             found = client.get(self._members, self._tls, self._state_key)
             if found != self._known:
@@ -58,10 +59,16 @@ class Election:
 
     def share(self, state: str) -> None:
         """Write the state, if this notifier has the lease at that moment: it may just have returned."""
+        if self._is_alone():
+            return
         with self._lock, suppress(ConnectionFailed):
             holds_lease = self._sender_key, self._name
             if state != self._known and client.put_if(self._members, self._tls, self._state_key, state, holds_lease):
                 self._known = state
+
+    def _is_alone(self) -> bool:
+        """Whether etcd is out of reach. A request then costs a timeout for each member, and would delay the alerts."""
+        return time.monotonic() - self._answered_at > _LEASE_SECONDS
 
     def _ask(self, *, claims: bool) -> None:
         with suppress(ConnectionFailed):

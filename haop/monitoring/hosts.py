@@ -45,6 +45,7 @@ from haop.runtimes.compose import logs
 from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.clock import scaled
+from haop.system.waiting import in_background
 
 _CACHED_SECONDS, _STALE_SECONDS, _CONNECT_SECONDS = 1.0, 90.0, 1.5
 
@@ -121,15 +122,7 @@ class ReportedRuntime(HostsRuntime):
         raise HaopError("the monitoring container has no access to Docker")
 
     def findings(self, status: ClusterStatus) -> Iterator[Finding]:
-        """Silent hosts, and watchers that do not report although their host works."""
-        for each in self.silent_hosts():
-            yield Finding(
-                code="host-silent",
-                severity=Severity.ERROR,
-                node=each.name,
-                message=f"the host {each.name} ({each.address}) does not answer",
-                hint=SILENT_HOST,
-            )
+        """Watchers that do not report although their host works."""
         silent = (node.name for node in status.reachable if not self._has_report(node.name))
         for host in dict.fromkeys(map(self._spec.host_of, silent)):
             yield Finding(
@@ -206,10 +199,12 @@ class _HostsSampler(Sampler):
         self._commands: list[str] = []  # that operators are running
 
     def snapshot(self) -> Snapshot:
-        """The loss of a host without a node changes no role, and must not wait for the next refresh."""
-        if (silent := self._runtime.silent_hosts()) != self._silent:
+        """A silent host does not wait for a refresh: its timeouts make that slow, and its failover outdates it."""
+        probe = in_background(self._runtime.silent_hosts, name="hosts")  # a scrape has no time for two timeouts
+        seen = super().snapshot()
+        if (silent := probe.result()) != self._silent:  # the loss of a host without a node changes no role
             self._silent, self._is_outdated = silent, True
-        return super().snapshot()
+        return replace(seen, silent_hosts=tuple(map(_silent_host, silent)))
 
     def assessment(self) -> Assessment:
         found = super().assessment()
@@ -234,6 +229,16 @@ class _HostsSampler(Sampler):
         own = [event for event in events if event.actor != "patroni"]
         of_patroni = [_explained(project.spec, event) for event in events if event.actor == "patroni"]
         return sorted(own if is_promoting else own + of_patroni, key=lambda event: event.at)
+
+
+def _silent_host(host: HostSpec) -> Finding:
+    return Finding(
+        code="host-silent",
+        severity=Severity.ERROR,
+        node=host.name,
+        message=f"the host {host.name} ({host.address}) does not answer",
+        hint=SILENT_HOST,
+    )
 
 
 def _explained(spec: ClusterSpec, event: Event) -> Event:

@@ -116,6 +116,7 @@ class Snapshot:
     events: tuple[Event, ...]  # all failovers, and the other events that the notifier needs; oldest first
     drilled_at: datetime | None
     slow: SlowMetrics | None  # None before the first refresh, or if stale
+    silent_hosts: tuple[Finding, ...] = ()  # at this moment
     contact: Contact | None = None  # with the other machine
     has_yielded: bool = False  # the other machine takes the writes, so the nodes are fenced on purpose
     expected: Expected = NOTHING
@@ -139,8 +140,8 @@ class Snapshot:
 
     @property
     def _status_findings(self) -> tuple[Finding, ...]:
-        """The ones that are not about replication are at most a minute old."""
-        findings = assess(self.spec, self.status)
+        """The ones that are not about replication or hosts are at most a minute old."""
+        findings = (*assess(self.spec, self.status), *self.silent_hosts)
         if self.has_yielded:
             findings = tuple(finding for finding in findings if finding.code in _SECOND_WRITERS)
         if self.is_overdue:

@@ -14,6 +14,7 @@ from haop.monitoring.alerts import (
     BY_NAME,
     COMMITS_LOST,
     GUARD_ABSENT,
+    HOST_SILENT,
     NO_PRIMARY,
     NOT_STREAMING,
     OTHER,
@@ -194,7 +195,8 @@ def _key(alert: Alert, finding: Finding) -> tuple[str, str, str | None]:
 
 def _is_observable(problem: _Problem, seen: Observation) -> bool:
     """Whether the finding would be in the observation if the problem still existed."""
-    if problem.alert is GUARD_ABSENT:
+    # Every observation probes the hosts; only their "solved" waits for the other checks.
+    if problem.alert is GUARD_ABSENT or (problem.alert is HOST_SILENT and not problem.notified):
         return True
     if problem.alert is NO_PRIMARY:
         return seen.primary is not None or (seen.source is not None and seen.complete)  # a follower never has one

@@ -1,0 +1,81 @@
+"""What the alert for a lost host does not wait for. `journeys/test_lost_machines.py` measures it on servers."""
+
+import threading
+from types import SimpleNamespace
+
+import pytest
+
+from haop.agent.transport import Response
+from haop.errors import ConnectionFailed
+from haop.etcd import client, https
+from haop.model.service import Endpoint
+from haop.monitoring import election, hosts
+from haop.monitoring.snapshot import Sampler, Snapshot
+from tests.monitoring.test_tracker import Run, finding, having
+from tests.observed import cluster, haop_toml, standby
+
+pytestmark = pytest.mark.quick
+
+MEMBERS = [Endpoint("127.0.0.1", port) for port in (1, 2, 3)]
+
+
+@pytest.fixture
+def asked(monkeypatch):
+    """The members that got a request. Only the last one is left: without quorum it just reads the journal."""
+    members = []
+
+    def request(member, _tls, path, **_options):
+        members.append(member)
+        if (member, path) != (MEMBERS[-1], "/v3/kv/txn"):
+            raise ConnectionFailed("timed out")
+        return Response(200, {"responses": []})
+
+    monkeypatch.setattr(https, "request", request)
+    monkeypatch.setattr(client, "_SILENT", {})
+    return members
+
+
+def test_first_snapshot_names_the_host_and_probes_it_beside_the_servers(monkeypatch):
+    both = threading.Barrier(2, timeout=10)
+
+    def of_servers(_sampler):
+        both.wait()
+        unknown = {"vitals": {}, "paused": False, "events": (), "drilled_at": None, "slow": None, "is_overdue": False}
+        return Snapshot(spec=haop_toml(), status=cluster(standby("db1"), standby("db2")), **unknown)
+
+    def silent_hosts():
+        both.wait()
+        return [SimpleNamespace(name="h1", address="127.0.0.1")]
+
+    monkeypatch.setattr(Sampler, "__init__", lambda *_: None)
+    monkeypatch.setattr(Sampler, "snapshot", of_servers)
+    seen = hosts._HostsSampler(None, SimpleNamespace(silent_hosts=silent_hosts)).snapshot()
+    assert [each.node for each in seen.observation.findings if each.code == "host-silent"] == ["h1"]
+
+
+def test_short_silences_do_not_add_up_while_other_checks_are_pending():
+    run, silent = Run(), having(finding("host-silent", "h1"), complete=False)
+    for _ in range(3):
+        assert run.alerts(silent, 10) + run.alerts(having(complete=False), 5) == []
+    assert run.alerts(silent, 16) == [("HaopHostSilent", "firing")]
+
+
+def test_journal_is_read_from_the_member_that_answered_last(asked, tmp_path):
+    client.read_journal(MEMBERS, tmp_path)
+    with pytest.raises(ConnectionFailed):
+        client.get(MEMBERS, tmp_path, "key")
+    asked.clear()
+    client.read_journal(MEMBERS, tmp_path)
+    assert asked == MEMBERS[-1:]
+
+
+def test_notifier_without_a_majority_does_not_wait_for_etcd_between_observations(asked, monkeypatch, tmp_path):
+    clock = SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr(election, "time", clock)
+    part = election.Election(MEMBERS, tmp_path, "shop", "notify-h3")
+    with monkeypatch.context() as healthy:
+        healthy.setattr(client, "get", lambda *_: "notify")
+        assert not part.is_sender(ask=True)
+    clock.monotonic = lambda: 9
+    part.share("{}")
+    assert (part.is_sender(), part.news(), asked) == (True, None, [])
