@@ -58,8 +58,9 @@ class AdoptionFeature(Feature):
             service.renew(cluster, progress)
 
     def after_join(self, cluster: Cluster, start: Path) -> None:
-        from haop.adoption import hand_over
+        from haop.adoption import gitignore, hand_over
 
+        gitignore.provide(cluster.project.root, cluster.project.spec)
         hand_over.join(cluster, start)
 
     def after_deletion(self, cluster: Cluster) -> None:
@@ -84,10 +85,15 @@ class AdoptionFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         application = cluster.project.spec.application
-        if not (application.shares_machine or application.volumes):
+        # The hosts' monitoring has no applied copy, nor the application's files.
+        is_moved = application.service and application.hosts_endpoint and cluster.project.is_applied
+        if not (application.shares_machine or application.volumes or is_moved):
             return
         from haop.adoption import findings
 
+        if is_moved:
+            yield from findings.of_moved_lines(cluster.project)
+            return
         yield from findings.of_endpoint_keys(cluster)
         if application.shares_machine:
             yield from findings.findings(cluster, status)

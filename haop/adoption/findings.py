@@ -61,6 +61,14 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     yield from _other_image(cluster, state, state.override)
 
 
+def of_moved_lines(project: Project) -> Iterator[Finding]:
+    """An older checkout has no lines, or those for the cluster that has moved here."""
+    if (lines := hand_over.lines_of(project)) and not override.is_for_hosts(lines):
+        missing = f"haop's lines for {project.spec.name} are missing in {Path(lines.file).name}"
+        advice = f"before the next docker compose up, run: haop adopt {lines.service}"
+        yield _note(code="lines-missing", message=f"{missing}; {advice}")
+
+
 def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
     """`service` and `port` only describe an adopted service: its Compose file decides, and `haop up` cannot.
 

@@ -5,15 +5,16 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.adoption import adopt, application, current_lines, hand_over, override, start
+from haop.adoption import adopt, application, current_lines, gitignore, hand_over, override, start
 from haop.adoption.container import connect_client
 from haop.adoption.lost_folder import LostFolder
 from haop.adoption.record import OldContainer, Override, Record, Start
 from haop.cluster import Cluster
+from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import Refused
-from haop.operations import join, status
+from haop.operations import join, render, status
 from haop.operations.apply import apply
-from haop.project import CONFIG, Project, audit, load, locks, migration, moved, unfinished
+from haop.project import CONFIG, ENV, Project, audit, load, locks, migration, moved, unfinished
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
 
@@ -40,7 +41,8 @@ def plan(root: Path, record: Record, files: Sequence[str], lost: LostFolder | No
         Refused: Compose cannot read the files, or the cluster has moved to a folder that is gone.
     """
     assert record.override
-    project = None if lost else _serving_project(root)
+    incomplete = root if lost else _incomplete_successor(root)
+    project = None if incomplete else _serving_project(root)
     recorded = (project and hand_over.lines_of(project)) or record.override
     present, container = override.located(recorded, root), _container(recorded)
     is_written = override.is_written(present)
@@ -58,9 +60,11 @@ def plan(root: Path, record: Record, files: Sequence[str], lost: LostFolder | No
 
     name, problem = Path(present.file).name, None
     if not project:
-        problem = f"haop's files in {root} are missing"
+        problem = f"haop's files in {incomplete} are missing"
     elif not is_written:
         problem = f"haop's lines are missing in {name}"
+    elif project.spec.hosts and not override.is_for_hosts(present):
+        problem = f"haop's lines in {name} are from before the move"
     elif is_replaced:
         problem = f"it was started without haop's lines in {name}"
     elif chosen.lines.file != recorded.file or [*chosen.lines.project.files] != [*recorded.project.files]:
@@ -87,6 +91,11 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
         with progress.step(f"write {root.name} again"):
             join.complete(root, lost.files, lost.cluster)
         repair = plan(root, Record.read(root) or lost.record, repair.files)  # the cluster's own records may be newer
+    if successor := _incomplete_successor(root):
+        with progress.step(f"write {successor.name} again"):
+            restored = join.restore_over_hosts(successor).project
+            gitignore.provide(successor, restored.spec)
+        render.write_stack(Cluster.of(load(successor)), progress, is_urgent=True)
     project = _serving_project(root)
     cluster = Cluster.of(project)
     with locks.held(project, "adopt"):
@@ -105,8 +114,18 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
             return None
         if project.spec.hosts:
             hand_over.lead_to(cluster, progress)
+            ENDPOINT.after_up(cluster, progress)
             return status.observe(cluster)
     return adopt.execute(root, record, progress)
+
+
+def _incomplete_successor(root: Path) -> Path | None:
+    """The folder to which the cluster has moved, if it lacks files that haop can write again."""
+    if not (departure := moved.departure(load(root))):
+        return None
+    folder = Path(departure.to)
+    is_whole = (folder / CONFIG).exists() and (folder / ENV).exists()
+    return folder if not is_whole and join.is_restorable(folder) else None
 
 
 def _serving_project(root: Path) -> Project:

@@ -245,8 +245,10 @@ class _CheckRun:
 
     def findings(self) -> Iterator[Check]:
         """The findings of `haop status` that no other check covers."""
+        endpoint = self.cluster.project.spec.application.hosts_endpoint
         for finding in self.assessment.findings:
-            if finding.code in _FINDINGS_AS_CHECKS:
+            is_cut_off = endpoint and (finding.code, finding.node) == ("addon-down", endpoint.name)
+            if finding.code in _FINDINGS_AS_CHECKS or is_cut_off:
                 yield Check(
                     check=finding.code,
                     node=finding.node or self.primary.name,

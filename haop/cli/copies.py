@@ -61,7 +61,9 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
 
 
 def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
-    if command not in DESTRUCTIVE or any(parameters.get(name) for name in _HARMLESS_WITH):
+    # The plan of a move would name the copy, from which no move is possible.
+    is_harmless = command != "move" and any(parameters.get(name) for name in _HARMLESS_WITH)
+    if command not in DESTRUCTIVE or is_harmless:
         return False
     return not DESTRUCTIVE[command] or any(parameters[name] for name in DESTRUCTIVE[command])
 

@@ -10,7 +10,7 @@ from haop.cluster import Cluster
 from haop.endpoint import network, running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.running import Running
-from haop.errors import HaopError, HostUnreachable
+from haop.errors import ConnectionFailed, HaopError, HostUnreachable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
@@ -23,6 +23,7 @@ from haop.system.tolerance import tolerated
 
 RESTART = "guard restart"  # in the audit trail
 _RECENT = timedelta(minutes=15)
+_ENDPOINT_SESSIONS = "SELECT 1 FROM pg_catalog.pg_stat_activity WHERE application_name = 'haop_endpoint'"
 _READ_ONLY = "25006"
 # A client that tries once, or finds the primary at its next attempt, does not keep writing there.
 _WATCHED, _PERSISTENT, _ATTEMPTS = timedelta(seconds=30), timedelta(seconds=2), 3
@@ -42,24 +43,48 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     answers = running.on_each(endpoints, partial(_ask, cluster, is_served=is_served))
     for endpoint, answer in zip(endpoints, answers, strict=True):
         yield from _of_endpoint(cluster, endpoint, answer)
-    if not any(endpoint.place for endpoint in endpoints) and (places := running.stopped_guests(cluster)):
-        yield _stopped(cluster, places)
+    if cluster.project.spec.application.hosts_endpoint and not any(endpoint.place for endpoint in endpoints):
+        yield from _without_guest(cluster, status)
     for standby in status.standbys:
         with tolerated(f"the log of {standby.name} was not searched for refused writes"), suppress(HostUnreachable):
             yield from _writes_to(cluster, standby.name)
 
 
-def _stopped(cluster: Cluster, places: Sequence[str]) -> Finding:
-    """A spare copy of the application may be stopped, but not every one."""
-    service, where = cluster.project.spec.application.service, " and ".join(places)
-    start = f"in your folder, with any -f that you use: docker compose up --detach {service}" if service else only_up()
-    return Finding(
+def _without_guest(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """No machine that haop can ask runs the application's endpoint. A spare copy may be stopped, but not every one."""
+    service, where = cluster.project.spec.application.service, " and ".join(running.stopped_guests(cluster))
+    if service:
+        if _may_run_elsewhere(cluster, status):
+            return
+        own = f"in your folder, with any -f that you use: docker compose up --detach {service}"
+        start: str = Hint(
+            f"{own}; if that does not help: haop adopt {service}, or on a further machine: haop join", "adopt"
+        )
+    elif where or network.was_started_here(cluster):
+        start = only_up()
+    else:
+        return
+    state = f"is stopped on {where}, and runs on no other host" if where else "leads to the cluster on no machine"
+    yield Finding(
         code="addon-down",
         severity=Severity.WARNING,
         node=PrimaryEndpoint.name,
-        message=f"{service or PRIMARY_NAME} is stopped on {where}, and runs on no other host",
-        hint=Hint(f"start it on {where}; {start}", includes=[start]),
+        message=f"{service or PRIMARY_NAME} {state}",
+        hint=Hint(f"start it on {where}; {start}", includes=[start]) if where else start,
     )
+
+
+def _may_run_elsewhere(cluster: Cluster, status: ClusterStatus) -> bool:
+    """An endpoint keeps a session on every node, wherever it runs; and an adopted service is the only endpoint."""
+
+    def has_session(node: str) -> bool:
+        with cluster.connected(node) as connection:
+            return connection.execute(_ENDPOINT_SESSIONS).fetchone() is not None
+
+    try:
+        return any(has_session(node.name) for node in status.reachable)  # one of them may have just restarted
+    except ConnectionFailed:
+        return True
 
 
 def _of_endpoint(cluster: Cluster, endpoint: Running, answer: _Answer) -> Iterator[Finding]:

@@ -37,6 +37,10 @@ def container(spec: ClusterSpec) -> str:
     return f"{_project(spec)}-{PRIMARY_NAME}-1"
 
 
+def was_started_here(cluster: Cluster) -> bool:
+    return _file(cluster).exists()
+
+
 def rehearse(new: Cluster, progress: Progress) -> None:
     if _network(new):
         address = Endpoint(PRIMARY_NAME, INNER_PORT)
@@ -64,14 +68,14 @@ def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
 
 def join(cluster: Cluster) -> None:
     """Start them, or replace those that are outdated. An operator's machine has no application, and gets none."""
-    if _network(cluster) and (_is_host(cluster) or _file(cluster).exists()) and _has_the_names(cluster):
+    if _network(cluster) and (_is_host(cluster) or was_started_here(cluster)) and _has_the_names(cluster):
         _remove_predecessor(cluster)
         _compose(cluster, "up", "--detach", "--remove-orphans")
 
 
 def renew(cluster: Cluster) -> None:
     """For `haop up`: start those that this machine has had. Replacing them would disconnect their clients."""
-    if not _file(cluster).exists():
+    if not was_started_here(cluster):
         return
     if not _network(cluster):
         remove(cluster)
@@ -81,7 +85,7 @@ def renew(cluster: Cluster) -> None:
 
 def remove(cluster: Cluster) -> None:
     """Remove them from this machine."""
-    if _file(cluster).exists():
+    if was_started_here(cluster):
         from haop.docker import helpers
 
         helpers.remove_labelled(cluster.runtime.guests.local, f"{_PROJECT}={_project(cluster.project.spec)}")

@@ -42,8 +42,6 @@ def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
 
 def stopped_guests(cluster: Cluster) -> list[str]:
     """Over hosts: the machines on which the application's service exists, and does not run."""
-    if not cluster.project.spec.application.hosts_endpoint:
-        return []
     return [place for place, is_running in cluster.runtime.guests.states().items() if not is_running]
 
 

@@ -59,7 +59,7 @@ class _ReportedGuests(Guests):
 
     def states(self) -> Mapping[str, bool]:
         found = {host: report["containers"].get(self._name) for host, report in self._reports().items()}
-        return {host: state["Running"] for host, state in found.items() if state}
+        return {host: state["Running"] and not state["Restarting"] for host, state in found.items() if state}
 
     def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
         reports = self._reports().items()

@@ -6,6 +6,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+from haop.adoption import gitignore
 from haop.backup.config import Archive, Offsite
 from haop.errors import Refused
 from haop.model.authentication import ADMIN_KEY
@@ -86,6 +87,8 @@ def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, s
                 break
     if Archive.name in invalid:
         text = toml_text.without_table(text, Offsite.name)
+    if old.spec.application.service:
+        rendered = {**rendered, gitignore.NAME: gitignore.text(spec)}
     return {**rendered, CONFIG: text, ENV: _environment(old, rendered[ENV])}, invalid
 
 

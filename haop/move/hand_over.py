@@ -6,7 +6,6 @@ whose last WAL record the new one must have, until the new one is promoted. The 
 
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, nullcontext
-from pathlib import Path
 
 from haop.adoption import hand_over as service
 from haop.cluster import Cluster
@@ -14,11 +13,12 @@ from haop.cluster.feature import stop_features
 from haop.endpoint import network
 from haop.engines import work
 from haop.engines.base import Replaceable
-from haop.errors import HaopError, NoPrimary, Refused
+from haop.errors import HaopError, Refused
 from haop.model.config.spec import slot_of
 from haop.model.lsn import Lsn
-from haop.model.service import Endpoint, State
+from haop.model.service import State
 from haop.move import services
+from haop.move.checks import primary_of, require_destination, require_target
 from haop.move.stage import Stage, stage_of
 from haop.operations import outage, render, status, up
 from haop.operations.apply import apply
@@ -101,10 +101,7 @@ def _move(
             _hand_over(old, new, progress, confirm, before_stop)
         departure = moved.departure(old.project)
         assert departure
-        if Path(departure.to) != new.project.root:
-            raise Refused(
-                f"this cluster has moved to {departure.to}", hint=f"move that one: haop -C {departure.to} move ..."
-            )
+        require_destination(old, new.project.root)
         if not new.engine.observe().primary:
             _promote(old, new, Lsn.parse(departure.last), progress)
     services.stop(old)
@@ -190,7 +187,7 @@ def _hand_over(
         up.up(old, progress, lambda _plan: True, declarations=False)
     primary = primary_of(old)
     endpoint = old.runtime.endpoint(primary)
-    _check_target(new, endpoint)
+    require_target(new, endpoint)
     if stage_of(old.project, new.project) is Stage.COPYING:
         _stop_edited_copy(new, progress)
     with runtime.reverse_tunnel(endpoint) as reachable:
@@ -253,22 +250,6 @@ def _admit(old: Cluster, new: Cluster) -> None:
         old.runtime.admit(new.runtime.containers(new.project.spec.nodes[0].name).subnets(new.project.spec.name))
     else:
         old.runtime.admit()
-
-
-def primary_of(cluster: Cluster) -> str:
-    if not (primary := cluster.engine.observe().primary):
-        raise NoPrimary("the cluster to be moved has no primary", hint=f"haop -C {cluster.project.root} status")
-    return primary.name
-
-
-def _check_target(new: Cluster, endpoint: Endpoint) -> None:
-    """Refuse a move that would leave two primaries, or none."""
-    root = new.project.root
-    if new.engine.observe().primary:
-        raise Refused(f"{root} is a running cluster with data of its own", hint="name another folder")
-    if new.project.spec.deployment.has_service_network and endpoint.host.startswith("127."):
-        hint = "give the hosts addresses of their own, or move the data with pg_dump"
-        raise Refused(f"the containers of {root} cannot reach {endpoint} of this machine", hint=hint)
 
 
 def _require_same_collations(new: Cluster) -> None:

@@ -30,26 +30,30 @@ def require_usable(old: Cluster) -> None:
         raise Refused(error.message, hint=hint) from error
 
 
-def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
-    """Send the image to the hosts that lack it, if it was built here or they cannot pull it.
+def require_same_architecture(old: Cluster, new: Cluster) -> None:
+    """Refuse a node's host with another processor architecture, which cannot read the data."""
+    if not old.deployment.has_service_network:
+        return
+    ours = engine.architecture(old.runtime.containers(old.project.spec.nodes[0].name).client)
+    for node in new.project.spec.nodes:
+        if (theirs := engine.architecture(new.runtime.containers(node.name).client)) != ours:
+            hint = "choose hosts with the same architecture, or move the data with pg_dump"
+            raise Refused(f"{node.host} has the architecture {theirs}, but the data are of {ours}", hint=hint)
 
-    Raises:
-        Refused: a host has another processor architecture, which cannot read the data.
-    """
+
+def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
+    """Send the image to the hosts that lack it, if it was built here or they cannot pull it."""
     spec, image = new.project.spec, node_image(new.project.spec)
     if not old.deployment.has_service_network:
         return
     here = old.runtime.containers(old.project.spec.nodes[0].name)
     if not here.has_image(image):
         return
-    ours, with_nodes = engine.architecture(here.client), {node.host for node in spec.nodes}
+    ours = engine.architecture(here.client)
     for host in spec.hosts.machines:
         with suppress(HostUnreachable):  # the next step names it
             there = new.runtime.containers(f"{VOTER}{host.name}")
-            if (theirs := engine.architecture(there.client)) != ours and host.name in with_nodes:
-                hint = "choose hosts with the same architecture, or move the data with pg_dump"
-                raise Refused(f"{host.name} has the architecture {theirs}, but the data are of {ours}", hint=hint)
-            if theirs == ours and not there.has_image(image):
+            if engine.architecture(there.client) == ours and not there.has_image(image):
                 with progress.step(f"give {host.name} the image {image}") as report:
                     is_published = "@" in image or registry.pullable_digest(here.client, image, image)
                     registry.transfer(image, image if is_published else None, here, there, report)

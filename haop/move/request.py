@@ -1,7 +1,8 @@
 """`haop move`: between which clusters its options move, and what the operator is told and asked."""
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -10,10 +11,12 @@ from haop import project
 from haop.cluster import Cluster, command_lock
 from haop.errors import Refused
 from haop.model.hint import only_up
-from haop.move import hand_over, services, successor
-from haop.operations.init import ALLOW_REMARK, InitOptions
+from haop.move import checks, hand_over, plan, services, successor
+from haop.move.plan import Plan
+from haop.move.stage import Stage, stage_of
+from haop.operations.init import InitOptions
 from haop.operations.status import Assessment
-from haop.project import differences, moved
+from haop.project import moved
 from haop.system.dialogue import Operator, on_interrupt
 
 
@@ -22,7 +25,13 @@ class Arrived(NamedTuple):
 
     cluster: Cluster
     assessment: Assessment
-    expected: Sequence[str]  # codes of findings that are normal after this move
+    expected: Sequence[str] = ()  # codes of findings that are normal after this move
+    accepted: Sequence[str] = ()  # those to which the operator has agreed
+
+
+class Outcome(NamedTuple):
+    plan: Plan
+    arrived: Arrived | None = None  # None after a dry run
 
 
 def source(folder: Path, to: Path | None, *, back: bool) -> Path:
@@ -41,39 +50,54 @@ def source(folder: Path, to: Path | None, *, back: bool) -> Path:
     return chosen
 
 
-def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> Arrived:
+def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> Outcome:
     """Move to the project in `to`; without one, back to this cluster. The caller holds this cluster's lock."""
     where = f"to {to}" if to else f"back to {cluster.project.root}"
     ask = partial(_confirm, f"Stop writes, and move {where}?", operator)
     if not operator.can_answer:
         ask()  # before anything is copied
     if not to:
-        return _move(_counterpart(cluster), cluster, cluster, ask, operator, reasons={})
-    new = _open_successor(cluster, to, nodes, hosts, operator)
+        checks.require_possible(old := _counterpart(cluster), cluster)
+        return _move(old, cluster, cluster, ask, operator, reasons={})
+    new = successor.create(cluster, to.resolve(), _options(nodes, hosts))
+    _require_count(new, nodes)
+    checks.require_possible(cluster, Cluster.of(new.project))
+    new = successor.prepare(cluster, new, operator)
     return _move(cluster, Cluster.of(new.project), cluster, ask, operator, reasons=new.reasons)
 
 
-def abandon_successor(cluster: Cluster, operator: Operator) -> Assessment:
+def dry_run(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> Outcome:
+    """The checks and the plan of `move`. Changes nothing, and asks nothing."""
+    if not to:
+        with _locked(old := _counterpart(cluster)):
+            return _examine(old, cluster, cluster.project.root, operator, reasons={})
+    with successor.drafted(cluster, to.resolve(), _options(nodes, hosts)) as draft:
+        _require_count(draft, nodes)
+        new = Cluster.of(draft.project)
+        with _locked(new) if new.project.is_applied else nullcontext():  # else its locks would be new files
+            return _examine(cluster, new, to.resolve(), operator, reasons=draft.reasons)
+
+
+def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool) -> Outcome:
     """Start this cluster again, without the writes of its successor."""
     departure = moved.departure(cluster.project)
-    other_cluster = _counterpart(cluster) if departure is None or Path(departure.to).exists() else None
+    other = _counterpart(cluster) if departure is None or Path(departure.to).exists() else None
     question = "Start this cluster again, without what was written since it moved?"
-    with ExitStack() as stack:
-        if other_cluster:
-            stack.enter_context(command_lock.held(other_cluster.project, other_cluster.engine, "move"))
-            _tell_differences(other_cluster, cluster, {}, operator)
-        problem = (
-            hand_over.unfenceable_reason(other_cluster)
-            if other_cluster
-            else f"{departure.to if departure else 'its folder'} is gone"
-        )
+    with _locked(other) if other else nullcontext():
+        planned = plan.of_abandonment(cluster, other)
+        problem = hand_over.unfenceable_reason(other) if other else f"{planned.source} is gone"
+        danger = f"{problem}. If the other cluster runs, or ever starts again, two accept writes."
+        if problem and is_dry_run:
+            planned = replace(planned, warnings=(f"{danger} The move needs your answer in a terminal.",))
+        _tell(planned, operator)
+        if is_dry_run:
+            return Outcome(planned)
         if problem:
-            operator.confirm_in_person(
-                f"{problem}. If the other cluster runs, or ever starts again, two accept writes. {question}"
-            )
+            operator.confirm_in_person(f"{danger} {question}")
         else:
             operator.confirm(question)
-        return hand_over.reinstate(cluster, other_cluster, operator, assume_fenced=bool(problem))
+        assessment = hand_over.reinstate(cluster, other, operator, assume_fenced=bool(problem))
+    return Outcome(planned, Arrived(cluster, assessment, accepted=("commits-lost",)))
 
 
 def _move(
@@ -84,40 +108,47 @@ def _move(
     operator: Operator,
     *,
     reasons: Mapping[str, str],
-) -> Arrived:
+) -> Outcome:
     """Run the move; the command already holds the lock of the cluster `locked`."""
-    _tell_differences(old, new, reasons, operator)
-    for slot in hand_over.uncopied_slots(old):
-        operator.caution(f"the replication slot {slot} is not copied: create it again afterwards")
-    if (hosts := new.project.spec.hosts) and hosts.allow == () and not new.project.spec.application.service:
-        operator.caution(f"in {new.project.root} {ALLOW_REMARK}")
-    elif hosts and hosts.allow and not new.project.spec.application.service:
-        admits = f"{new.project.root} admits clients only from its hosts and {', '.join(hosts.allow)}"
-        operator.caution(f"{admits}; for others, add to allow under [patroni] there")
-    other = new if locked is old else old
+    _tell(planned := plan.of_move(old, new, new.project.root, reasons), operator)
     with (
         on_interrupt(operator.caution, lambda: hand_over.interruption_message(old, new)),
-        command_lock.held(other.project, other.engine, "move"),
+        _locked(new if locked is old else old),
     ):
         assessment = hand_over.move(old, new, operator, ask)
     for name in services.dropped(old.project.spec, new.project.spec):
         operator.warn(f"{new.project.root} has no {name}", f"add the table that {old.project.root} has, then: haop up")
-    return Arrived(new, assessment, services.NEW_REPOSITORY_FINDINGS if locked is old else ())
+    return Outcome(planned, Arrived(new, assessment, services.NEW_REPOSITORY_FINDINGS if locked is old else ()))
 
 
-def _tell_differences(old: Cluster, new: Cluster, reasons: Mapping[str, str], operator: Operator) -> None:
-    operator.announce(f"{new.project.root} differs from {old.project.root}:")
-    operator.tell((*differences.between(old.project, new.project, reasons), *services.remarks(old, new)))
+def _examine(old: Cluster, new: Cluster, folder: Path, operator: Operator, *, reasons: Mapping[str, str]) -> Outcome:
+    checks.require_possible(old, new)
+    if stage_of(old.project, new.project) is Stage.NOT_BEGUN:  # later the copy would replicate through the tunnel
+        with new.runtime.reverse_tunnel(old.runtime.endpoint(checks.primary_of(old))):
+            pass
+    _tell(planned := plan.of_move(old, new, folder, reasons), operator)
+    return Outcome(planned)
 
 
-def _open_successor(
-    cluster: Cluster, to: Path, nodes: int | None, hosts: Sequence[str], operator: Operator
-) -> successor.Successor:
-    """The new project, with its hosts prepared; it is created if it is missing."""
-    new = successor.create(cluster, to.resolve(), InitOptions(nodes=nodes or 3, hosts=tuple(hosts)))
+def _tell(planned: Plan, operator: Operator) -> None:
+    if planned.differences:
+        operator.announce(f"{planned.target} differs from {planned.source}:")
+        operator.tell(planned.differences)
+    for warning in planned.warnings:
+        operator.caution(warning)
+
+
+def _locked(cluster: Cluster) -> AbstractContextManager[None]:
+    return command_lock.held(cluster.project, cluster.engine, "move")
+
+
+def _options(nodes: int | None, hosts: Sequence[str]) -> InitOptions:
+    return InitOptions(nodes=nodes or 3, hosts=tuple(hosts))
+
+
+def _require_count(new: successor.Successor, nodes: int | None) -> None:
     if nodes and nodes != (count := len(new.project.spec.nodes)):
         raise Refused(f"{new.project.root} has {count} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml")
-    return successor.prepare(cluster, new, operator)
 
 
 def _confirm(question: str, operator: Operator) -> None:

@@ -1,8 +1,10 @@
 """The project of the cluster that replaces the old one."""
 
+import os
+import tempfile
 import tomllib
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial, reduce
 from pathlib import Path
@@ -14,9 +16,9 @@ from haop.docker.containers import Containers
 from haop.errors import Refused
 from haop.model.config.endpoint import TABLE as ENDPOINT
 from haop.move import configuration, image, services
-from haop.move.hand_over import primary_of
+from haop.move.checks import primary_of, require_destination
 from haop.operations import declared
-from haop.operations.init import InitOptions, hosts_spec, write_project
+from haop.operations.init import InitOptions, hosts_spec, require_room, write_project
 from haop.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, relation, toml_text
 from haop.system import state_file
 from haop.system.progress import Progress
@@ -39,6 +41,24 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     Raises:
         Refused: the folder cannot be used, or the old cluster has no TLS.
     """
+    if not (old.project.authority / "ca.key").exists() and old.runtime.tls:
+        applied.restore(old.project.root, old.runtime.applied_files(), only=applied.TLS)
+    new = _open(old, folder, options, written_to=folder)
+    state_file.make_folder(tls := new.project.tls)
+    for name in _CA_FILES:
+        if not (tls / name).exists():
+            state_file.replace(tls / name, (old.project.authority / name).read_bytes(), mode=0o600)
+    return new
+
+
+@contextmanager
+def drafted(old: Cluster, folder: Path, options: InitOptions) -> Iterator[Successor]:
+    """As `create`, but a missing project exists only during the block, in a temporary folder."""
+    with tempfile.TemporaryDirectory(prefix="haop-move-") as draft:
+        yield _open(old, folder, options, written_to=Path(draft))
+
+
+def _open(old: Cluster, folder: Path, options: InitOptions, *, written_to: Path) -> Successor:
     if folder == old.project.root:
         raise Refused("that is this cluster", hint="name another folder")
     if old.project.spec.application.service and folder == old.project.root.parent:
@@ -48,8 +68,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     service.require_lines(old.project)
     if not old.runtime.tls:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
-    if not (old.project.authority / "ca.key").exists():
-        applied.restore(old.project.root, old.runtime.applied_files(), only=applied.TLS)
+    require_destination(old, folder)
     files, invalid = dict[str, str](), dict[str, str]()
     if (folder / CONFIG).exists():
         project = load_folder(folder)
@@ -65,13 +84,11 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
         files, invalid = configuration.files(old.project, folder, options)
         if old.deployment.has_service_network:  # this machine may be one of the hosts
             _require_free_name(tomllib.loads(files[CONFIG])["cluster"]["name"])
-        project = write_project(folder, files)
+        _require_writable(folder)
+        require_room(folder, files)
+        project = write_project(written_to, files)
     else:
         raise Refused("which hosts?", hint="name each: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1")
-    state_file.make_folder(project.tls)
-    for name in _CA_FILES:
-        if not (project.tls / name).exists():
-            state_file.replace(project.tls / name, (old.project.authority / name).read_bytes(), mode=0o600)
     return Successor(project, project.config == files.get(CONFIG), {**configuration.REASONS, **invalid})
 
 
@@ -108,6 +125,12 @@ def _saved(project: Project, change: Callable[[str], str]) -> Project:
     return project
 
 
+def _require_writable(folder: Path) -> None:
+    nearest = next(filter(os.path.lexists, (folder, *folder.parents)))
+    if not (nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK, effective_ids=True)):
+        raise Refused(f"cannot write to {folder}", hint="choose a folder that is yours")
+
+
 def _require_free_name(name: str) -> None:
     try:
         Containers(name, "of no cluster").check_all()
@@ -119,8 +142,8 @@ def _require_successor(project: Project, old: Cluster, options: InitOptions) -> 
     """Refuse a folder that has another cluster."""
     same = project.spec.hosts and project.secrets().admin_password == old.secrets.admin_password
     for name in _CA_FILES:
-        known = project.tls / name
-        same = same and (not known.exists() or known.read_bytes() == (old.project.authority / name).read_bytes())
+        files = (project.tls / name, old.project.authority / name)
+        same = same and len({file.read_bytes() for file in files if file.exists()}) <= 1
     if not same:
         raise Refused(f"{project.root} has another cluster", hint="name a folder that does not exist yet")
     if options.hosts and project.spec.hosts and hosts_spec(options).machines != project.spec.hosts.machines:

@@ -148,15 +148,20 @@ def write_project(folder: Path, files: dict[str, str], protection: Protection | 
         return project
 
 
-@contextmanager
-def _new_project(folder: Path, files: dict[str, str], protection: Protection) -> Iterator[Project]:
-    """Write a project. An error, also one of the block, removes the new files and folders."""
+def require_room(folder: Path, files: Mapping[str, str]) -> None:
+    """Refuse files that are invalid, or a folder that cannot take them. Changes nothing."""
     check_config(files[CONFIG])
     check_length(folder / STATE)
     if taken := [name for name in (*files, "stack") if (folder / name).exists() and name != ".gitignore"]:
         hint = "move it away, or choose another folder; haop does not overwrite it"
         raise Refused(f"{folder} already has a {taken[0]}, but no {CONFIG}", hint=hint)
     location.require_trusted_place(folder)
+
+
+@contextmanager
+def _new_project(folder: Path, files: dict[str, str], protection: Protection) -> Iterator[Project]:
+    """Write a project. An error, also one of the block, removes the new files and folders."""
+    require_room(folder, files)
     wanted = [folder, Path(protection.backup)] if protection.backup else [folder]
     new_folders = {path for each in wanted for path in (each, *each.parents) if not os.path.lexists(path)}
     new_files = [folder / name for name in (*files, STACK, STATE) if not os.path.lexists(folder / name)]

@@ -2,7 +2,7 @@
 
 import os
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop import project as projects
@@ -14,6 +14,7 @@ from haop.model.config.spec import node_image
 from haop.model.config.table import nearest
 from haop.model.hint import Hint
 from haop.operations import render, wishes
+from haop.operations.init import name_from
 from haop.project import (
     CONFIG,
     ENV,
@@ -29,7 +30,7 @@ from haop.project import (
 )
 from haop.project.audit import record
 from haop.runtimes.compose import applied_volume
-from haop.runtimes.hosts import shared_files
+from haop.runtimes.hosts import guests, shared_files
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.runtimes.hosts.stack import HostStack
 from haop.system import state_file
@@ -59,6 +60,8 @@ def join(folder: Path, name: str | None = None) -> Joined:
     root = None
     with suppress(Refused):
         root = projects.find(folder)
+    if not root and (joined := _of_moved_application(folder, name)):
+        return joined
     found = _project(root) if root else None
     if found and name not in {None, found.spec.name}:
         raise Refused(f"{found.root} is the project of {found.spec.name}, not of {name}", hint="choose another folder")
@@ -81,6 +84,38 @@ def join(folder: Path, name: str | None = None) -> Joined:
     name = found.spec.name if found else _choose(name, folder)
     is_taken = folder.is_dir() and any(folder.iterdir())
     return complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
+
+
+def is_restorable(root: Path) -> bool:
+    """Whether `restore_over_hosts` can find the hosts."""
+    return location.is_project(root) or guests.stored_configuration(name_from(root)) is not None
+
+
+def restore_over_hosts(root: Path, name: str | None = None) -> Joined:
+    """Write what git has removed of a moved application's project, even all of it."""
+    written: tuple[str, ...] = ()
+    if not (root / CONFIG).exists():
+        location.require_trusted_place(root)
+        is_known = location.is_project(root)
+        config = load(root).config.encode() if is_known else guests.stored_configuration(name or name_from(root))
+        assert config, "the caller has checked that"
+        state_file.replace(root / CONFIG, config, mode=0o644)
+        written = (CONFIG,)
+    project = load_folder(root)
+    joined = Joined(project, ()) if (root / ENV).exists() else _from_hosts(project)
+    return replace(joined, written=(*written, *joined.written))
+
+
+def _of_moved_application(folder: Path, name: str | None) -> Joined | None:
+    """Without this, the folder of the cluster over hosts would get the files of the one that has moved there."""
+    root = next(location.named_by_compose_files(folder), folder)
+    if not guests.stored_configuration(name or name_from(root)):
+        return None
+    if root == folder and name not in {None, name_from(root)} and root.is_dir() and any(root.iterdir()):
+        root /= str(name)
+    joined = restore_over_hosts(root, name)
+    _provide_service(Cluster.of(joined.project), root.parent if root == folder else folder)
+    return joined
 
 
 def _project(root: Path) -> Project:

@@ -32,7 +32,7 @@ def find(start: Path) -> Path:
     start = start.resolve()
     if found := next(filter(is_project, (start, *start.parents)), None):
         return found
-    named = [*_named_by_compose_files(start)]
+    named = [*named_by_compose_files(start)]
     for folder in named:
         with suppress(OSError):
             if is_project(folder):
@@ -64,7 +64,8 @@ def _has_compose_file(folder: Path) -> bool:
     return any(folder.glob("*compose*.y*ml"))
 
 
-def _named_by_compose_files(application: Path) -> Iterator[Path]:
+def named_by_compose_files(application: Path) -> Iterator[Path]:
+    """The project folders that haop's lines name. They need not exist."""
     for file in sorted(application.glob("*.y*ml")):
         with suppress(OSError):
             named = file.is_file() and named_folder.folder_in(file.read_text(errors="replace"))

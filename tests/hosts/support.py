@@ -21,6 +21,31 @@ from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
+from tests.failure_points import when_unlocked
+
+
+def this_host() -> str:
+    """The value of --host for this machine."""
+    subnet = run(("docker", "network", "inspect", "bridge", "--format", "{{(index .IPAM.Config 0).Subnet}}")).stdout
+    # The bridge's gateway; a new Docker daemon does not report it yet.
+    return f"h1=unix:///var/run/docker.sock,{next(ipaddress.ip_network(subnet.strip()).hosts())}"
+
+
+def dry_run(haop: Haop, old: Cluster, *words: str) -> list[str]:
+    """The first words of the steps of a move, whose dry run has changed no file beside the old cluster."""
+
+    def files() -> dict[Path, bytes]:
+        found = (path for path in old.project.root.parent.rglob("*") if path.is_file() and path.name != "lock")
+        return {path: path.read_bytes() for path in found if not path.is_symlink()}
+
+    before = files()
+    done = when_unlocked(haop, "-C", str(old.project.root), "move", *words, "--dry-run", "--json")
+    assert done.code == 0, done.err
+    assert not {path for path, _ in files().items() ^ before.items()}
+    plan = json.loads(done.out)
+    assert plan.keys() == {"schema", "source", "target", "differences", "warnings", "steps", "done"}
+    assert plan["done"] is False
+    return [step.split()[0] for step in plan["steps"]]
 
 
 @contextmanager
@@ -29,14 +54,11 @@ def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
 
     Containers can reach its address, which `haop move --back` requires.
     """
-    subnet = run(("docker", "network", "inspect", "bridge", "--format", "{{(index .IPAM.Config 0).Subnet}}")).stdout
-    # The bridge's gateway; a new Docker daemon does not report it yet.
-    address = next(ipaddress.ip_network(subnet.strip()).hosts())
     options = InitOptions(
         name=f"{old.project.spec.name}-moved",
         nodes=2,
         first_port=support.free_ports(2, 11000, 250),
-        hosts=(f"h1=unix:///var/run/docker.sock,{address}",),
+        hosts=(this_host(),),
     )
     config = successor.create(old, where, options).project.root / "haop.toml"
     config.write_text(support.with_free_port_of_etcd(config.read_text()))

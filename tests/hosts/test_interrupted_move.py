@@ -4,7 +4,7 @@ from tests import support
 from tests.conftest import require_compose
 from tests.failure_points import fail, interrupt, when_unlocked
 from tests.hints import follow_hints
-from tests.hosts.support import Writer, move_target
+from tests.hosts.support import Writer, dry_run, move_target
 
 _CAUGHT_UP = "after checkpoint; the new cluster catches up"
 _STOPPED = "after stop "
@@ -19,6 +19,9 @@ def test_a_move_that_was_killed_is_completed_by_the_next_without_losing_a_write(
             for target, left, active in ((str(new.project.root), old, new), ("--back", new, old)):
                 move = ("-C", str(old.project.root), "move", "--yes", target)
                 interrupt(move, _STOPPED)
+                steps = dry_run(haop, old, target)
+                assert (steps[0], steps[-3:]) == ("start", ["stop", "promote", "start"])
+                assert not left.engine.observe().primary
                 follow_hints(old.project.root)
                 if not active.engine.observe().primary:  # nothing had changed for clients, so there was no hint
                     assert (done := when_unlocked(haop, *move)).code == 0, done.out + done.err
@@ -46,6 +49,7 @@ def test_accept_loss_after_a_killed_move_back_keeps_what_was_copied_back(haop, f
         for name in (support.standby_of(new), support.primary_of(new)):
             new.runtime.kill(name)
         support.crash(old)
+        assert dry_run(haop, old, "--back", "--accept-loss") == ["fence", "start"]
         assert (done := haop(*move, "--back", "--accept-loss")).code == 0, done
         assert support.sql(old, support.primary_of(old), "TABLE later") == [(1,)]
 

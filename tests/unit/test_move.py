@@ -1,13 +1,14 @@
-"""The stages of a move, and what its rehearsal advises."""
+"""The stages of a move, what its rehearsal advises, and when the moved service is missed."""
 
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from haop.docker import helpers
-from haop.endpoint import rehearsal
-from haop.errors import HaopError
+from haop.endpoint import findings, rehearsal
+from haop.errors import ConnectionFailed, HaopError
 from haop.model.service import Endpoint
 from haop.move.stage import Stage, stage_of
 from haop.project import intent, moved
@@ -57,3 +58,24 @@ def test_the_rehearsal_blames_ports_only_if_a_running_server_is_not_reached(
         rehearsal._await_login(cluster, SimpleNamespace(client=docker), "trial", Endpoint("db", 5432), "disable")
     assert advice in raised.value.hint
     assert ("ports" in raised.value.hint) == ("ports" in advice)
+
+
+@pytest.mark.parametrize(("containers", "sessions", "messages"), [
+    ({}, {"db3": None, "db4": None}, ["db leads to the cluster on no machine"]),
+    ({"h1": False}, {"db3": None, "db4": None}, ["db is stopped on h1, and runs on no other host"]),
+    ({"h1": False}, {"db3": None, "db4": (1,)}, []),
+    ({}, {"db3": None}, []),
+], ids=["removed", "stopped", "runs elsewhere", "a node cannot be asked"])  # fmt: skip
+def test_a_moved_service_is_missed_only_if_no_node_has_its_session(containers, sessions, messages):
+    def connected(node):
+        if node not in sessions:
+            raise ConnectionFailed("no answer")
+        return nullcontext(SimpleNamespace(execute=lambda _: SimpleNamespace(fetchone=lambda: sessions[node])))
+
+    cluster = SimpleNamespace(
+        project=SimpleNamespace(spec=SimpleNamespace(application=SimpleNamespace(service="db"))),
+        runtime=SimpleNamespace(guests=SimpleNamespace(states=lambda: containers)),
+        connected=connected,
+    )
+    status = SimpleNamespace(reachable=[SimpleNamespace(name=name) for name in ("db3", "db4")])
+    assert [each.message for each in findings._without_guest(cluster, status)] == messages

@@ -9,7 +9,7 @@ from haop.cli.commands.setup import HostOption
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
 from haop.cli.opening import Reads, open_cluster
-from haop.cli.options import YesOption, folder
+from haop.cli.options import DryRunOption, JsonOption, YesOption, folder
 from haop.cli.output import Result, show, verbatim
 from haop.errors import Refused
 
@@ -37,7 +37,9 @@ def move(
     accept_loss: Annotated[
         bool, typer.Option("--accept-loss", help="With --back: without what the other cluster has written.")
     ] = False,
+    dry_run: DryRunOption = False,
     yes: YesOption = False,
+    as_json: JsonOption = False,
 ) -> None:
     """Move this cluster to several hosts, without losing a write; or back.
 
@@ -56,9 +58,10 @@ def move(
       haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
           --host h3=ssh://ops@h3,10.0.0.3
       haop move on-hosts --host ...   in the folder of an adopted application
+      haop move on-hosts --host ... --dry-run
       haop move --back
     """
-    from haop.cli.output.cluster import started
+    from haop.cli.output.move import result
     from haop.move import request
 
     if accept_loss and not back:
@@ -72,10 +75,11 @@ def move(
         hint = "name a folder for the new cluster: haop move ../shop-hosts --host h1=ssh://ops@h1,10.0.0.1"
         raise Refused("no target folder was given", hint=hint)
     if accept_loss:
-        show(started(cluster, request.abandon_successor(cluster, Terminal(yes)), accepted=("commits-lost",)))
+        outcome = request.abandon_successor(cluster, Terminal(yes), is_dry_run=dry_run)
     else:
-        new, assessment, expected = request.move(cluster, to, nodes, host or (), Terminal(yes))
-        show(started(new, assessment, tolerated=expected))
+        run = request.dry_run if dry_run else request.move
+        outcome = run(cluster, to, nodes, host or (), Terminal(yes))
+    show(result(outcome), as_json)
 
 
 @export_app.callback()

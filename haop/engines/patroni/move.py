@@ -10,7 +10,7 @@ from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.converge import Converging
 from haop.engines.patroni.services import standby_of
-from haop.errors import HaopError, Refused
+from haop.errors import HaopError
 from haop.model.config.hosts import PACES
 from haop.model.config.sections import layout
 from haop.model.hint import Hint
@@ -33,13 +33,9 @@ def follow(nodes: PatroniNodes, progress: Progress) -> None:
     """Start as a standby cluster of the cluster that `moved.source` names, and wait until every node replicates.
 
     Raises:
-        Refused: the cluster still has the data of an earlier move.
         HaopError: a step took too long; the same call continues from there.
     """
     root = nodes.project.root
-    if moved.departure(nodes.project):
-        hint = f"delete them: haop -C {root} down --volumes; then repeat it"
-        raise Refused(f"{root} has the data of an earlier move", hint=hint)
     _start(nodes, progress)
     stalled_at = SYSTEM_CLOCK.monotonic()
 

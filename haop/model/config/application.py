@@ -30,3 +30,7 @@ class ApplicationSpec:
     def shares_machine(self) -> bool:
         """Whether the adopted service runs on the cluster's one machine."""
         return bool(self.sidecars)
+
+
+def endpoint_volume_of(cluster: str) -> str:
+    return f"haop-endpoint-{cluster}"

@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Any, Self
 
 from haop.model.config import limits
-from haop.model.config.application import ApplicationSpec
+from haop.model.config.application import ApplicationSpec, endpoint_volume_of
 from haop.model.config.databases import (
     SQL_NAME,
     SQL_NAME_RULE,
@@ -261,7 +261,7 @@ class ClusterSpec:
             stops_nodes=endpoint.stop_with_stack,
             sidecars=frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of),
             hosts_endpoint=self._hosts_endpoint,
-            endpoint_volume=f"haop-endpoint-{self.name}",
+            endpoint_volume=endpoint_volume_of(self.name),
         )
 
     @property

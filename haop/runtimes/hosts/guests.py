@@ -11,9 +11,10 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
 from haop.errors import CommandFailed, HaopError, HostUnreachable
+from haop.model.config.application import endpoint_volume_of
 from haop.model.config.spec import node_image
 from haop.model.service import Service
-from haop.project import Project
+from haop.project import CONFIG, Project
 from haop.runtimes.compose.bundle import PRIVATE
 from haop.runtimes.compose.scripts import run_script
 from haop.runtimes.hosts import ssh
@@ -25,6 +26,15 @@ if TYPE_CHECKING:
 
 HERE = "this machine"
 _SCRIPT_SUFFIXES = {".sh", ".lua"}
+
+
+def stored_configuration(cluster: str) -> bytes | None:
+    """The `haop.toml` in this machine's volume of that cluster. It names the hosts, which have the other files."""
+    from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+
+    containers, volume = Containers(cluster, None), endpoint_volume_of(cluster)
+    return helpers.read_volume(containers, volume, CONFIG) if volumes.exists(containers.client, volume) else None
 
 
 class Guests:
@@ -45,7 +55,7 @@ class Guests:
         folder = self._project.stack / PurePosixPath(str(service.script)).parent
         scripts = {each.name: each.read_bytes() for each in folder.iterdir() if each.suffix in _SCRIPT_SUFFIXES}
         secrets = {f"{PRIVATE}/{name}": text for name, text in service.secrets.items()}
-        archives = packed(scripts, 0, 0o555), packed(secrets, 0)
+        archives = packed(scripts, 0, 0o555), packed({**secrets, CONFIG: self._project.config}, 0)
         volume = self._spec.application.endpoint_volume
 
         def write(containers: "Containers") -> None:
@@ -68,7 +78,7 @@ class Guests:
 
         def look(place: str) -> None:
             if container := self._engine(place).inspect(self._name):
-                found[place] = container["State"]["Running"]
+                found[place] = container["State"]["Running"] and not container["State"]["Restarting"]
 
         with tolerated("an endpoint on a host may be overlooked"), suppress(HostUnreachable):
             on_each(self._stacks, lambda stack: look(stack.host.name))

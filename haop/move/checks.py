@@ -1,0 +1,56 @@
+"""What a move refuses before it copies anything. `--dry-run` runs the same checks."""
+
+from pathlib import Path
+
+from haop.cluster import Cluster
+from haop.errors import NoPrimary, Refused
+from haop.model.config.hosts import VOTER
+from haop.model.service import Endpoint
+from haop.move import image
+from haop.move.stage import Stage, stage_of
+from haop.project import moved
+
+
+def require_possible(old: Cluster, new: Cluster) -> None:
+    """Changes nothing. Once writes have stopped, only a wrong target may keep the move from going on.
+
+    Raises:
+        Refused: the new cluster cannot take the old one's place.
+        NoPrimary: the old cluster has no primary.
+        HostUnreachable: a host of the new cluster does not answer.
+    """
+    require_destination(old, new.project.root)
+    if stage_of(old.project, new.project) in {Stage.STOPPING, Stage.DEPARTED}:
+        return
+    require_target(new, old.runtime.endpoint(primary_of(old)))
+    if hosts := new.project.spec.hosts:
+        for host in hosts.machines:
+            new.runtime.containers(f"{VOTER}{host.name}").check_all()  # `check` skips a host that does not answer
+        image.require_same_architecture(old, new)
+        new.runtime.check(new.settings())
+
+
+def require_destination(old: Cluster, folder: Path) -> None:
+    """Refuse if the cluster has moved to another folder."""
+    if (departure := moved.departure(old.project)) and Path(departure.to) != folder:
+        hint = f"move that one: haop -C {departure.to} move ..."
+        raise Refused(f"this cluster has moved to {departure.to}", hint=hint)
+
+
+def primary_of(cluster: Cluster) -> str:
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("the cluster to be moved has no primary", hint=f"haop -C {cluster.project.root} status")
+    return primary.name
+
+
+def require_target(new: Cluster, endpoint: Endpoint) -> None:
+    """Refuse a move that would leave two primaries, or none."""
+    root = new.project.root
+    if new.engine.observe().primary:
+        raise Refused(f"{root} is a running cluster with data of its own", hint="name another folder")
+    if new.project.spec.hosts and moved.departure(new.project):
+        hint = f"delete them: haop -C {root} down --volumes; then repeat it"
+        raise Refused(f"{root} has the data of an earlier move", hint=hint)
+    if new.project.spec.deployment.has_service_network and endpoint.host.startswith("127."):
+        hint = "give the hosts addresses of their own, or move the data with pg_dump"
+        raise Refused(f"the containers of {root} cannot reach {endpoint} of this machine", hint=hint)

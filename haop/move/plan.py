@@ -1,0 +1,77 @@
+"""What a move will do, as the operator is told before it and by `--dry-run`."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from haop.cluster import Cluster
+from haop.move import hand_over, services
+from haop.move.stage import Stage, stage_of
+from haop.operations.init import ALLOW_REMARK
+from haop.project import differences, moved
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    source: Path
+    target: Path
+    differences: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    steps: tuple[str, ...] = ()
+
+
+def of_move(old: Cluster, new: Cluster, folder: Path, reasons: Mapping[str, str]) -> Plan:
+    """`folder` is that of the new cluster, of which a dry run may have only a draft."""
+    return Plan(
+        source=old.project.root,
+        target=folder,
+        differences=_differences(old, new, reasons),
+        warnings=tuple(_warnings(old, new, folder)),
+        steps=tuple(_steps(old, new)),
+    )
+
+
+def of_abandonment(cluster: Cluster, successor: Cluster | None) -> Plan:
+    """That of `--back --accept-loss`. The successor is None if its folder is gone."""
+    name, root = cluster.project.spec.name, cluster.project.root
+    start = f"start {name} again, without what was written since it moved"
+    if not successor:
+        departure = moved.departure(cluster.project)
+        assert departure
+        return Plan(source=Path(departure.to), target=root, steps=(start,))
+    steps = (f"fence {successor.project.spec.name}", start)
+    return Plan(
+        source=successor.project.root, target=root, differences=_differences(successor, cluster, {}), steps=steps
+    )
+
+
+def _differences(old: Cluster, new: Cluster, reasons: Mapping[str, str]) -> tuple[str, ...]:
+    return (*differences.between(old.project, new.project, reasons), *services.remarks(old, new))
+
+
+def _warnings(old: Cluster, new: Cluster, folder: Path) -> Iterator[str]:
+    for slot in hand_over.uncopied_slots(old):
+        yield f"the replication slot {slot} is not copied: create it again afterwards"
+    if not (hosts := new.project.spec.hosts) or new.project.spec.application.service:
+        return
+    if hosts.allow == ():
+        yield f"in {folder} {ALLOW_REMARK}"
+    elif hosts.allow:
+        admits = f"{folder} admits clients only from its hosts and {', '.join(hosts.allow)}"
+        yield f"{admits}; for others, add to allow under [patroni] there"
+
+
+def _steps(old: Cluster, new: Cluster) -> Iterator[str]:
+    """Those that remain."""
+    stage, source, target = stage_of(old.project, new.project), old.project.spec.name, new.project.spec.name
+    if stage is Stage.STOPPING:
+        yield f"start {source} again: an earlier command was interrupted"
+    if stage is not Stage.DEPARTED:
+        if new.project.spec.hosts:
+            yield "give the hosts their images and folders"
+        yield f"{'copy' if stage is Stage.NOT_BEGUN else 'go on copying'} the data to {target}, while writes continue"
+        yield "check the copy"
+        yield f"stop writes, and shut {source} down; its data are kept"
+    if stage is not Stage.DEPARTED or not new.engine.observe().primary:
+        yield f"promote {target}"
+    yield f"start the other services of {target}"

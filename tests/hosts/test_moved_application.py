@@ -1,0 +1,123 @@
+"""An adopted application after `haop move`: its `db` is missed, and returns after what git and Docker remove."""
+
+import json
+import socket
+
+import pytest
+
+from haop.project import guard_hold, locks
+from haop.runtimes.hosts.guests import Guests
+from tests import support
+from tests.compose.application import Stack
+from tests.compose.stacks import docker
+from tests.compose.test_adopt_routines import ROWS, SHOP, findings, succeed
+from tests.compose.test_adopt_start import commit, git
+from tests.copies import assert_refused, copy_of
+from tests.hosts.support import dry_run, move_target, this_host
+
+pytestmark = pytest.mark.timeout(1200)
+
+
+def test_moved_application_keeps_its_database(haop, folder, monkeypatch):
+    stack = Stack(folder, support.PATRONI_POSTGRES, *SHOP)
+    git(folder, "init")
+    with stack.running():
+        assert (done := stack.adopt(haop)).code == 0, done
+        commit(folder, "adopted")
+        old, root = stack.cluster, folder / f"{stack.project.name}-moved"
+        assert dry_run(haop, old, str(root), "--host", this_host())[:2] == ["give", "copy"]
+        assert (root.exists(), docker("ps", "--all", "--quiet", "--filter", f"name={root.name}")) == (False, "")
+        with move_target(old, root) as new:
+            refuse_a_taken_port(haop, new)
+            move_after_a_question(haop, old, root, monkeypatch)
+            commit(folder, "moved")
+            miss_the_service(haop, stack, monkeypatch)
+            lose_files(haop, stack, root)
+            refuse_in_a_copy(haop, stack)
+            move_back_after_a_prune(haop, stack)
+            assert_same_refusal(haop, root, "the data of an earlier move")
+
+
+def assert_same_refusal(haop, root, reason):
+    dry, real = (haop("move", str(root), option) for option in ("--dry-run", "--yes"))
+    assert (dry.code, real.code, dry.err) == (2, 2, real.err)
+    assert reason in " ".join(dry.err.split())
+
+
+def refuse_a_taken_port(haop, new):
+    address = new.runtime.endpoint(new.project.spec.nodes[0].name)
+    with socket.create_server((address.host, address.port)):
+        assert_same_refusal(haop, new.project.root, "is in use on h1")
+
+
+def move_after_a_question(haop, old, root, monkeypatch):
+    holders = []
+
+    def answer(*_, **__):
+        holders.extend(
+            (guard_hold.ACTING.command(old.project), locks.command(old.project), guard_hold.paused(old.project))
+        )
+        return True
+
+    with monkeypatch.context() as patched:
+        patched.setattr("haop.cli.dialogue.Terminal.can_answer", True)
+        patched.setattr("typer.confirm", answer)
+        assert json.loads(succeed(haop, "move", str(root), "--json").out)["done"]
+    assert [*map(bool, holders)] == [False] * 3
+
+
+def miss_the_service(haop, stack, monkeypatch):
+    with monkeypatch.context() as patched:  # as if it ran on a machine that haop cannot ask, beside a spare copy
+        patched.setattr(Guests, "states", lambda _: {"h1": False})
+        succeed(haop, "status")
+    stack.compose("stop", "db")
+    assert "db is stopped on h1" in findings(haop)["addon-down"]["message"]
+    stack.compose("down")
+    assert "docker compose up --detach db" in findings(haop)["addon-down"]["hint"]
+    assert (haop("status").code, haop("check").code) == (3, 3)
+    stack.compose("up", "--detach", "--wait")
+    succeed(haop, "status")
+
+
+def lose_files(haop, stack, root):
+    def assert_restored(*command):
+        succeed(haop, *command)
+        stack.sql("INSERT INTO orders VALUES (0)")
+        assert json.loads(succeed(haop, "status", "--json").out)["cluster"] == root.name
+
+    git(stack.folder, "clean", "-xfd")
+    assert_restored("adopt", "db", "--yes")
+
+    git(stack.folder, "checkout", "--force", "adopted")
+    assert ".env" not in git(stack.folder, "add", "--all", "--dry-run")
+    assert "lines-missing" in haop("-C", str(root), "status", "--json").out
+    stack.attempt("up", "--detach", "db")
+    assert_restored("adopt", "db", "--yes")
+
+    git(stack.folder, "clean", "-xfd", root.name)  # it is not in this commit
+    assert_restored("join", str(root))
+
+    stack.compose("rm", "--stop", "--force", "db")
+    git(stack.folder, "clean", "-xfd")
+    assert_restored("adopt", "db", "--yes")
+
+    stack.compose("rm", "--stop", "--force", "db")
+    docker("volume", "rm", f"haop-endpoint-{root.name}")
+    assert_restored("adopt", "db", "--yes")
+
+
+def refuse_in_a_copy(haop, stack):
+    with support.folder() as other:
+        copy = copy_of(stack.folder, other / "staging")
+        for option in ("--yes", "--dry-run"):
+            assert_refused(copy / stack.project.name, stack.project, f"move --back {option}")
+            assert haop("-C", str(copy), "move", "--back", option).code == 2
+
+
+def move_back_after_a_prune(haop, stack):
+    own = f"label=com.docker.compose.project={stack.project.name}"
+    docker("rm", *docker("ps", "--quiet", "--filter", own, "--filter", "status=exited").split())
+    docker("network", "rm", stack.project.name)
+    assert dry_run(haop, stack.cluster, "--back") == ["copy", "check", "stop", "promote", "start"]
+    succeed(haop, "move", "--back", "--yes")
+    assert stack.sql(ROWS) == "1005"
