@@ -8,7 +8,7 @@ from typing import Any
 from haop.backup.config import Archive
 from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.project import Project, own_folder, peek
+from haop.project import Project, differences, load, own_folder, peek, replacement
 from haop.project.record_file import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
@@ -43,7 +43,7 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
         Refused: the command would destroy something of a cluster whose own folder is elsewhere.
     """
     project, destroys = cluster.project, _destroys(command, parameters)
-    if project.spec.hosts or not (destroys or command in _ERASE_ORIGINS | _START_NODES):
+    if not (destroys or command in _ERASE_ORIGINS | _START_NODES):
         return None
     try:
         own = own_folder.find(project, _origins(cluster))
@@ -52,8 +52,9 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
             raise
         return None  # it must not prevent a start or a failover
     if own and own != project.root and (destroys or _start_destroys(cluster, own, command, parameters)):
+        what = "data, backups or configuration" if project.spec.hosts and not destroys else "data or backups"
         raise Refused(
-            f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
+            f"this folder is a copy of {own}: the command would delete or replace that cluster's {what}",
             hint=f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
             "Only if this folder is the original's next release, and may delete its data: haop join --take-over",
         )
@@ -70,15 +71,37 @@ def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
 
 def _start_destroys(cluster: Cluster, own: Path, command: str, parameters: Mapping[str, Any]) -> bool:
     """Whether it would start a second cluster on the original's files, remove a node, or let backups expire."""
-    if command in _START_NODES and not own_folder.has_same_nodes(cluster.project, own):
+    project = cluster.project
+    if command in _START_NODES and not (project.spec.hosts or own_folder.has_same_nodes(project, own)):
         return True
     if parameters.get("prune") and cluster.runtime.orphans():
         return True
-    return command in _APPLY and _shortens_retention(cluster.project, own)
+    if command not in _APPLY:
+        return False
+    return _harms_hosts(project, own) if project.spec.hosts else _shortens_retention(project, peek(own))
 
 
-def _shortens_retention(project: Project, own: Path) -> bool:
-    running = peek(own)
+def _harms_hosts(project: Project, own: Path) -> bool:
+    """Over hosts a copy has records of its own, which get old. And other hosts in it would move the original there."""
+    from haop.project import shared_configuration
+
+    copied, original = peek(project.root), peek(own)
+    if not (copied and original):
+        return False
+    if replacement.pending(project) not in (None, replacement.pending(original)):
+        return True
+    running = load(project.root) if shared_configuration.read(project) else original
+    if differences.unapplied(running, copied) and differences.unapplied(running, project):
+        return True
+    return not _places(running) <= _places(project) or _shortens_retention(project, running)
+
+
+def _places(project: Project) -> set[tuple[str, str, int]]:
+    spec = project.spec
+    return {(node.name, spec.hosts.host(spec.host_of(node.name)).address, node.port) for node in spec.nodes}
+
+
+def _shortens_retention(project: Project, running: Project | None) -> bool:
     before, after = (each and each.spec.sidecars.get(Archive.name) for each in (running, project))
     if not (isinstance(before, Archive) and isinstance(after, Archive)) or after.keep_seconds is None:
         return False

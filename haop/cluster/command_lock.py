@@ -6,13 +6,13 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from haop.engines.base import Engine
-from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.server import Role
-from haop.project import CONFIG, ENV, Event, Project, guard_hold, locks, relation
+from haop.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, relation
 from haop.project.relation import Stage
 
 T = TypeVar("T")
-# The first words of the events that outdate no plan. What the guard does shows in the roles.
+# The first words of the events that outdate no plan. What the guard or Patroni does shows in the roles.
 _HARMLESS = {"acknowledge", "backup", "copy", "guard", "promotion", "restore-point"}
 
 
@@ -23,6 +23,7 @@ class _Basis:
     roles: dict[str, tuple[Role, int]]  # of the nodes that answer; with the timeline of a primary
     stage: Stage | None
     last_command: Event | None
+    commands_of_others: frozenset[Event]  # all, because the clocks of their machines differ
     files: dict[str, bytes] = field(repr=False)
 
 
@@ -81,19 +82,38 @@ def ask(question: Callable[[], T]) -> T:
     Raises:
         Refused: another command is running by then, or the question was about a state that has changed.
     """
+    before = _release()
+    answer = question()
+    _take_again(before, "this question was open, so its plan was not carried out", with_roles=bool(answer))
+    return answer
+
+
+@contextmanager
+def released_for_images(project: Project) -> Iterator[None]:
+    """As `ask`, for a pull or a build over several hosts: an operator cannot end a command on another's machine."""
+    if not project.spec.hosts:
+        yield
+        return
+    before = _release()
+    yield
+    _take_again(before, "images were pulled or built, so this command did not go on", with_roles=True)
+
+
+def _release() -> list[_Basis]:
     before = [_basis(each) for each in _held]
     for each in reversed(_held):
         each.release()
-    answer = question()
+    return before
+
+
+def _take_again(before: list[_Basis], meanwhile: str, *, with_roles: bool) -> None:
     for each, basis in zip(_held, before, strict=True):
         each.take()
         present = _basis(each)
-        if change := _change(basis, present if answer else replace(present, roles=basis.roles)):
+        if change := _change(basis, present if with_roles else replace(present, roles=basis.roles)):
             raise Refused(
-                f"{change} while this question was open, so its plan was not carried out",
-                hint="see the cluster: haop status; for a new plan, repeat the command",
+                f"{change} while {meanwhile}", hint="see the cluster: haop status; for a new plan, repeat the command"
             )
-    return answer
 
 
 def _basis(own: _Locks) -> _Basis:
@@ -105,12 +125,19 @@ def _basis(own: _Locks) -> _Basis:
     for name in (CONFIG, ENV):
         with suppress(OSError):
             files[name] = (project.source / name).read_bytes()
-    commands = (event for event in project.newest_events() if event.action.partition(" ")[0] not in _HARMLESS)
-    return _Basis(roles, relation.stage_of(project.records), next(commands, None), files)
+    others = frozenset[Event]()
+    with suppress(ConnectionFailed):  # without etcd there is no lock either
+        others = frozenset(filter(_outdates_plans, audit.remote_events(project)))
+    last = next(filter(_outdates_plans, project.newest_events()), None)
+    return _Basis(roles, relation.stage_of(project.records), last, others, files)
+
+
+def _outdates_plans(event: Event) -> bool:
+    return event.actor != "patroni" and event.action.partition(" ")[0] not in _HARMLESS
 
 
 def _change(before: _Basis, after: _Basis) -> str | None:
-    if after.last_command != before.last_command:
+    if after.last_command != before.last_command or after.commands_of_others - before.commands_of_others:
         return "another command has changed the cluster"
     if after.stage != before.stage:
         return "the relation to the other machine has changed"

@@ -26,11 +26,11 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
         Refused: an adopted volume would be kept, but without the newest data; or a removed container has data outside
             its volume.
     """
-    if cluster.project.spec.hosts and cluster.project.is_applied:  # Compose removes what its files name
+    if cluster.project.spec.hosts:  # Compose removes what its files name, and those may be of a copied folder
         from haop.operations import render  # noqa: PLC0415 - `haop status` loads this module
 
         with tolerated("stack/ may be outdated", OSError):
-            render.write_stack(cluster, progress)
+            render.write_stack(cluster, progress, is_urgent=True)
     with guard_hold.hold(cluster.project):
         return _down(cluster, progress, volumes=volumes, report=report)
 

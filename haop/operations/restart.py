@@ -9,7 +9,7 @@ from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
 from haop.model.settings import ARCHIVE
-from haop.operations import outage, sizing, status
+from haop.operations import images, outage, sizing, status
 from haop.operations.apply import apply
 from haop.project import claims
 from haop.project.audit import audited
@@ -90,6 +90,7 @@ def rolling(
     """
     if problem := status.obstacle(cluster):
         raise NoPrimary(f"rolling restart not started: {problem.message}", hint=problem.hint)
+    images.before_stop(cluster, outdated, progress)
     if only is None or any(node.name in only for node in cluster.engine.observe().primaries):
         prepare_switchover(cluster, None, progress)
     with outage.watched(cluster, progress), audited(cluster.project, "restart --rolling") as outcome:
@@ -130,6 +131,7 @@ def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None
             raise HaopError(f"{name} has ended after its restart", hint=f"haop logs --node {name}")
         return False
 
+    images.before_stop(cluster, names, progress)
     before = problems()
     with audited(cluster.project, "restart") as outcome:
         outcome.detail = ", ".join(names)

@@ -136,6 +136,8 @@ def publish_configuration(project: Project) -> None:
     """Apply the staged configuration of a cluster that has no home."""
     if project.records == project.state and (files := staged(project)):
         publish(project.applied.parent, for_guard(files), private=True)
+        if project.spec.hosts:
+            own_folder.claim(project)
 
 
 def publish(folder: Path, files: Files, *, private: bool = False) -> None:

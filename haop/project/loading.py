@@ -159,6 +159,10 @@ def _of_folder(root: Path, *edits: Edit) -> Project:
     project = _parsed(root, identity.home_of(root), root, *edits)
     if project.home and (former := placements.name_of(project.home)) not in {None, project.spec.name}:
         raise former_name(str(former), project.spec.name)  # in a copied folder, too: it must not share the home
+    if project.spec.hosts and placements.has_run(project.records):
+        former = identity.name_in(project.applied)
+        if former and former != project.spec.name:
+            raise former_name(former, project.spec.name)
     if project.spec.deployment is COMPOSE:
         project = replace(project, placement=placements.read(project.record_path(placements.FILE).parent))
     return evaluated(project)

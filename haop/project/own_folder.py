@@ -1,8 +1,8 @@
 """Tells a cluster's own folder from copies of it on the same machine.
 
 The own folder is the one from which the cluster was first started, for as long as it exists. `haop up` elsewhere does
-not change that: haop cannot tell a new release of a deployment from a copy for staging. Over several hosts there is no
-own folder, because each operator has one.
+not change that: haop cannot tell a new release of a deployment from a copy for staging. Over several hosts each
+operator has an own folder: a clone from git gets a new record with `haop join`, and a copy has that of its original.
 """
 
 import json
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from haop.errors import BadConfiguration, Refused
+from haop.errors import BadConfiguration
 from haop.model.hint import Hint
 from haop.project import Project, audit, identity, peek
 from haop.project.names import OWN_FOLDER
@@ -55,9 +55,7 @@ def claim(project: Project) -> None:
 
 
 def take_over(project: Project) -> None:
-    """Make this the own folder, whichever it was; raises `Refused` over several hosts."""
-    if project.spec.hosts:
-        raise Refused("over several hosts the folders of all operators are equal", hint="omit --take-over")
+    """Make this the own folder, whichever it was."""
     remember(project, project.root)
     audit.record(project, "join", f"the cluster's own folder is {project.root}")
 
@@ -108,7 +106,7 @@ def _is_original(folder: Path, project: Project) -> bool:
         return False
     try:
         other = peek(folder)
-        if not (other and (other.home or (other.state / "local").is_dir())):
+        if not (other and (other.home or other.spec.hosts or (other.state / "local").is_dir())):
             return False
         return not {*_resources(other)}.isdisjoint(_resources(project))
     except BadConfiguration:
@@ -121,6 +119,8 @@ def _resources(project: Project) -> Iterator[Path | str | int]:
     """What a copy of the folder can still lead to: containers, volumes, repositories, other disks, processes."""
     if project.home:
         yield project.home
+    if project.spec.hosts:
+        yield f"over hosts: {project.spec.name}"  # with other hosts too: a copy's records have the former ones
     yield from project.spec.application.volumes.values()
     yield from (Path(each.wal).resolve() for each in project.spec.sidecars.values() if each.wal)
     yield from ((project.state / "local" / node.name / "data").resolve() for node in project.spec.nodes)

@@ -6,7 +6,7 @@ The plan comes from what the nodes run and from the collation versions in the ca
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from haop.cluster import Cluster
+from haop.cluster import Cluster, command_lock
 from haop.docker import lineage
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
@@ -145,8 +145,10 @@ def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
     new, primary = configuration.cluster_with(cluster.project, after), whole_primary(cluster)
     pending = record.read_minor(cluster.project)
     choice = _Choice(new, new)
-    if new.deployment.in_containers:  # a repeat completes the upgrade, and does not begin the next one
-        choice = _choose_image(cluster, new, primary, progress, may_pull=pending is None)
+    with command_lock.released_for_images(cluster.project):
+        if new.deployment.in_containers:  # a repeat completes the upgrade, and does not begin the next one
+            choice = _choose_image(cluster, new, primary, progress, may_pull=pending is None)
+        jobs.get_programs(choice.tried, progress)
     new, image, base = choice.new, choice.image, choice.base
     names = databases.names(cluster)
     uses = {node.name: collations.uses(cluster, node.name, names) for node in cluster.project.spec.nodes}
@@ -235,7 +237,6 @@ def _choose_image(old: Cluster, new: Cluster, primary: str, progress: Progress, 
 
 def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer:
     """Ask an empty, temporary cluster of the new programs. Refuses those that lack something."""
-    jobs.get_programs(new, progress)
     if old.runtime.tls != new.runtime.tls:
         which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
         raise Refused(f"the new programs have {which}", hint="name a build like the old one: --bindir")

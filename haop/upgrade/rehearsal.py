@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from shlex import quote
 
 from haop.backup import folder
-from haop.cluster import Cluster, limits
+from haop.cluster import Cluster, command_lock, limits
 from haop.engines.base import Upgradable
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
@@ -103,9 +103,10 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
     """
     after, by_dump = target.programs, target.by_dump
     new, node = configuration.cluster_with(old.project, after), whole_primary(old)
-    if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
-        old.engine.prepare_upgrade(progress)
-    jobs.get_programs(new, progress)
+    with command_lock.released_for_images(old.project):
+        if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
+            old.engine.prepare_upgrade(progress)
+        jobs.get_programs(new, progress)
     folder.require_mounted(old)
     up.require_startable(new)
     render.check(new.project, new.stack())  # only an emergency moves edited files away

@@ -8,7 +8,7 @@ import typer
 
 from haop.cli.app import app
 from haop.cli.copies import DESTRUCTIVE
-from haop.project import load, own_folder
+from haop.project import applied, load, own_folder, replacement
 from tests import support
 from tests.backup.support import with_repository
 from tests.copies import assert_refused, copy_of
@@ -110,3 +110,18 @@ def test_up_in_a_copy_does_not_endanger_the_backups(folder, file, pattern, new):
     edit(copy / file, pattern, new)
     assert_refused(copy, shop, "up")
     assert_refused(copy, shop, "restart db2")
+
+
+@pytest.mark.parametrize("change", ["ports", "retention", "original", "records"])
+def test_up_in_a_copy_over_hosts_neither_moves_nor_reverts_the_original(folder, change):
+    copy = copy_of(shop := started(folder, "hosts"))
+    if change == "records":
+        replacement.begin(load(copy), "restore", are_older=True, is_other_cluster=False)
+    elif change == "ports":
+        edit(copy / "haop.toml", rf"port = {load(copy).spec.nodes[0].port}\b", "port = 15432")
+    else:
+        edit((shop if change == "original" else copy) / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
+    if change in {"ports", "retention"}:  # else the edit would count as what the copy has applied
+        files = {name: (shop / name).read_bytes() for name in ("haop.toml", ".env")}
+        applied.publish(load(copy).applied.parent, files)
+    assert_refused(copy, shop, "up")

@@ -74,7 +74,7 @@ def up(
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import status
-    from haop.operations import heal
+    from haop.operations import heal, images
     from haop.operations.up import up as operation
 
     terminal = Terminal(yes)
@@ -106,6 +106,7 @@ def up(
             cluster, request, terminal, lambda recovery: show(restore.recovered(recovery, err=as_json)), prune=prune
         )
     else:
+        images.before_plan(cluster, terminal)
         assessment = operation(cluster, terminal, terminal.consent, prune=prune, accept_loss=accept_loss)
     try:
         show(results.started(cluster, assessment), as_json)
@@ -139,9 +140,12 @@ def restart(
       haop restart --rolling --yes
     """
     from haop.cli.output.status import result
+    from haop.operations import images
     from haop.operations.restart_request import run
 
     cluster = open_cluster(ctx, changing="restart", reads=Reads.FOLDER)
+    if rolling and not node:  # a restart in place keeps the containers
+        images.before_plan(cluster, Terminal())
     show(result(cluster.project.spec, run(cluster, node, Terminal(yes), rolling=rolling)), as_json)
 
 

@@ -1,0 +1,61 @@
+"""Over several hosts: gets images ahead of their use, because a pull or a build may take very long, or fail."""
+
+from collections.abc import Collection, Mapping
+from contextlib import nullcontext, suppress
+
+from haop.cluster import Cluster, command_lock
+from haop.errors import HaopError, HostUnreachable, Refused
+from haop.model.service import Service
+from haop.system.progress import Progress
+
+
+def before_plan(cluster: Cluster, progress: Progress) -> None:
+    """Get the images that a running cluster lacks, and admit other operators meanwhile.
+
+    Raises:
+        Refused: another command has changed the cluster by then.
+    """
+    if not (cluster.project.spec.hosts and cluster.project.tls.is_dir()):
+        return
+    # A repair may need none of these images. The step that needs one tries again, and reports the failure.
+    lacking: Mapping[str, Service] = {}
+    with suppress(HaopError):
+        if any(cluster.engine.observe().reachable):
+            lacking = _without_image(cluster, cluster.services())
+    if lacking:
+        with command_lock.released_for_images(cluster.project), suppress(HaopError):
+            _get(cluster, lacking, progress)
+
+
+def before_stop(cluster: Cluster, names: Collection[str], progress: Progress) -> None:
+    """Get the images with which these running services will be created again."""
+    if not (cluster.project.spec.hosts and names):
+        return
+    services = {name: each for name, each in cluster.services().items() if name in names}
+    if lacking := _without_image(cluster, services):
+        try:
+            _get(cluster, lacking, progress)
+        except Refused as error:  # the configuration is applied already
+            raise HaopError(error.message, hint=error.hint) from error
+
+
+def _without_image(cluster: Cluster, services: Mapping[str, Service]) -> Mapping[str, Service]:
+    lacking = {}
+    for name, service in services.items():
+        with suppress(HostUnreachable):  # `haop status` reports the host
+            if service.image and not cluster.runtime.containers(name).has_image(service.image):
+                lacking[name] = service
+    return lacking
+
+
+def _get(cluster: Cluster, services: Mapping[str, Service], progress: Progress) -> None:
+    from haop.docker.compose import pull  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.runtimes.hosts import ssh  # noqa: PLC0415 - slow, and only needed over hosts
+    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - the same
+
+    runtime, spec = cluster.runtime, cluster.project.spec
+    assert isinstance(runtime, HostsRuntime)
+    with progress.step(f"get the images of {', '.join(services)}") as report:
+        runtime.build(services, lambda _title: nullcontext(report))
+        for name, service in _without_image(cluster, services).items():
+            pull(str(service.image), ssh.engine(spec.hosts.host(spec.host_of(name))), report)
