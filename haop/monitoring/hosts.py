@@ -67,7 +67,9 @@ class _ReportedGuests(Guests):
 
 
 def _output(report: Any, service: str, *arguments: str) -> str:
-    if (output := report["outputs"].get(service, {}).get(" ".join(arguments))) is None:
+    # The watcher checks an endpoint without its settings: this container has none to compare them with.
+    command = "check" if arguments == ("check", "settings") else " ".join(arguments)
+    if (output := report["outputs"].get(service, {}).get(command)) is None:
         raise HaopError(f"the watcher has no answer from {service}")
     return str(output)
 

@@ -1,0 +1,21 @@
+"""Over hosts the notifier knows the application's endpoint only from a watcher's report."""
+
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from haop.endpoint import findings
+from haop.endpoint.running import Running
+from haop.monitoring import hosts
+from tests.observed import haop_toml
+
+pytestmark = pytest.mark.quick
+
+
+@pytest.mark.parametrize(("check", "is_refused"), [("f\n", False), ("t\n", True), (None, True)])
+def test_report_answers_what_status_asks_of_the_endpoint(check, is_refused):
+    report = {"outputs": {"endpoint": {"check": check, "died": ""}}}
+    endpoint = Running("endpoint", partial(hosts._output, report, "endpoint"), "h1")
+    answer = findings._ask(SimpleNamespace(project=SimpleNamespace(spec=haop_toml())), endpoint, is_served=False)
+    assert bool(answer.problem) is is_refused
