@@ -8,7 +8,7 @@ from typing import TypeVar
 from haop.engines.base import Engine
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.server import Role
-from haop.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, relation
+from haop.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration, relation
 from haop.project.relation import Stage
 
 T = TypeVar("T")
@@ -39,6 +39,8 @@ class _Locks:
         self.opened.enter_context(locks.held(self.project, self.command))
         try:
             if self.holds_guard:
+                if self.project.records == self.project.state:
+                    migration.gather(self.project)  # removes the links to the home on a lost machine
                 self.opened.enter_context(guard_hold.hold_until_primary(self.project))
             else:
                 guard_hold.await_action(self.project)  # a plan made during a failover would be outdated at once
