@@ -60,7 +60,7 @@ def describe_error(error: Exception) -> str:
         return error.message
     if isinstance(error, OSError) and error.strerror:
         return f"{error.strerror}{f' ({error.filename})' if error.filename else ''}"
-    return f"{type(error).__name__}: {' '.join(str(error).split())[:300]}"
+    return f"{type(error).__name__}: {' / '.join(map(str.strip, str(error).splitlines()))[:300]}"
 
 
 def is_expected(error: Exception) -> bool:

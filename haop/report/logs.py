@@ -38,7 +38,7 @@ _BEFORE_TIME = re.compile(r"\n(?=\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} )")
 
 def entry(line: LogLine, redactor: Redactor, *, of_node: bool) -> str:
     """An entry of a node's log, or of another service's, as lines of text."""
-    if of_node:
+    if of_node and line.at.timestamp():
         first, *more = line.message.split("\n")
         kept = [*_of_node(line, first, more, redactor)]
     else:  # an entry without a time is what precedes the first prefix of a log

@@ -25,7 +25,7 @@ from haop.model.service import State
 from haop.operations import logs as operations
 from haop.operations import wishes
 from haop.project import CONFIG, ENV, Event, Project, Secrets
-from haop.report import configuration, logs
+from haop.report import configuration, logs, stored_secrets
 from haop.report.redaction import Redactor
 from haop.system import files, private_files
 
@@ -101,7 +101,7 @@ class _Sources:
         self._variables = configuration.variables(env)
         self._project = _attempt(lambda: wishes.applied_project(root))
         names = [str(root), *configuration.names(self._document, env)]
-        secrets = [*configuration.secrets(self._document, env)]
+        secrets = [*configuration.secrets(self._document, env), *stored_secrets.read(self._records)]
         self._cluster_id = self._variables.get("CLUSTER_ID", "")
         if isinstance(self._project, Project) and self._project.is_applied:  # the logs are of that configuration
             config, env = (reading.plain(self._project.text(name)) for name in (CONFIG, ENV))

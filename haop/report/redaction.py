@@ -28,12 +28,14 @@ _REST = re.compile(
     r"|(?i:(?=\b(?:select\s.*\bfrom|insert\s+into|update\s+\S+\s+set|delete\s+from|values\s*\(|password\s+')))).*",
     re.DOTALL,
 )
-# How the programs that haop runs begin a message: with their name, HAProxy with a level, rclone with a time.
+# How the programs that haop runs begin a message: with their name or a level, rclone with a time.
 _PROGRAM = re.compile(
     r"(haop|pg_[a-z]+|initdb|postgres|psql|zstd|tar|rsync|ssh|(ba)?sh|\S+\.sh|exec \S+"
     r"|cat|chmod|chown|cp|dd|find|flock|ln|mkdir|mv|rm|setpriv|sync|touch): "
     r"|\[(NOTICE|WARNING|ALERT)\] |\d{4}/\d\d/\d\d \d\d:\d\d:\d\d [A-Z]+ ?: "
+    r"|(FATAL|PANIC|Error response from daemon): "
 )
+_JOINT = re.compile(r" / |\\n")  # where haop has made one line of several
 _FRAME = re.compile(r'Traceback \(most recent call last\):|  File "[^"]+", line \d+(, in \S+)?')
 _CREDENTIALS = re.compile(
     r"""\w+://\S*[@?]\S*|[^\s:]+:\S+@\S+|(?i:\b\w*(?:password|pwd|secret|token|key)\s?=\s?(?:'[^']*'|"[^"]*"|\S+))"""
@@ -66,7 +68,8 @@ class Redactor:
         """A message, without what the lists do not allow, and without the further lines of what it quotes."""
         text = self._secrets.sub(HIDDEN, text)[:_LONGEST]
         text = _REST.sub(lambda rest: f"{rest[1]} {HIDDEN}".lstrip(), text)
-        return "\n".join(self._line(line) for line, _ in groupby(_first_lines(text)))
+        lines = (self._line(" / ".join(_kept(_JOINT.split(line)))) for line in _kept(text.splitlines()))
+        return "\n".join(lines)
 
     def name(self, text: str) -> str:
         """The name of a machine, user, folder or image, which no list of words has."""
@@ -108,13 +111,17 @@ class Redactor:
         return "".join(parts) == run and all(len(part) > 2 and part.lower() in self._words for part in parts)
 
 
-def _first_lines(text: str) -> Iterator[str]:
+def _kept(lines: Iterable[str]) -> Iterator[str]:
+    return (line for line, _ in groupby(_first_lines(lines)))
+
+
+def _first_lines(lines: Iterable[str]) -> Iterator[str]:
     """The lines that begin a message, and a traceback's frames and class; `HIDDEN` for each other line.
 
     Any other line may continue a row's value, and the lists allow plain words and numbers.
     """
     in_traceback = in_quotes = False
-    for number, line in enumerate(text.splitlines()):
+    for number, line in enumerate(lines):
         if _FRAME.fullmatch(line) and not in_quotes:
             in_traceback = True
             yield line

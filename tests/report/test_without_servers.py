@@ -5,7 +5,9 @@ import threading
 
 import pytest
 
+from haop.guard.problems import describe_error
 from haop.model.config.hosts import WATCHER
+from haop.model.text import one_line
 from haop.postgres import log
 from haop.report import logs, parts
 from haop.report.redaction import Redactor
@@ -62,7 +64,11 @@ def root(folder):
         ("failed: https://db1/path?a=window", "failed: [hidden]"),
         ("host=db1 password='the window' port=1", "host=db1 [hidden] port=1"),
         ("the token zq7Xk2-window is wrong", "the token [hidden] is wrong"),
-        ("db1 ended: killed / DETAIL: Failed process was running: the window", "db1 ended: killed / DETAIL: [hidden]"),
+        ("db1 ended: killed / DETAIL: Failed process was running: the window", "db1 ended: killed / [hidden]"),
+        ("failed: bad value a / window / 4111 / mv: no space", "failed: bad value a / [hidden] / mv: no space"),
+        ("failed: a / FATAL: no space", None),
+        (one_line("failed: a\nthe window 4111"), "failed: a / [hidden]"),
+        (describe_error(ValueError("a\nwindow 4111")), "ValueError: a / [hidden]"),
         ("failed to parse SET query: set a to window", "failed to parse SET query: [hidden]"),
         ("failed: Key (name)=(window) already exists", "failed: Key [hidden]"),
         ("failed: select name from window", "failed: [hidden]"),
@@ -197,3 +203,23 @@ def test_no_file_is_overwritten(root, haop, name):
     assert (done.code, "cannot create" in done.err) == (2, True)
     assert sorted(path.name for path in root.parent.iterdir()) == ["acme", "link", "mine"]
     assert (root.parent / "mine").read_text() == "mine"
+
+
+def test_a_nodes_log_may_begin_within_a_message():
+    (entry,) = log.parse(["window 4111", "pg_rewind: error: no target"], "db1")
+    assert logs.entry(entry, REDACTOR, of_node=True).endswith("LOG: pg_rewind: error: no target")
+
+
+@pytest.mark.usefixtures("no_docker")
+def test_passwords_that_only_the_records_have_are_hidden(root):
+    records = {
+        "secrets/superuser_password": "771",
+        "secrets/retired_passwords.json": '{"acme": "772"}',
+        "secrets/held_passwords.json": "[1]",
+        "link/earlier_passwords.json": '{"POSTGRES_PASSWORD": ["773"]}',
+        "link/theirs.json": '{".env": "POSTGRES_PASSWORD=774"}',
+    }
+    for name, content in records.items():
+        (root / ".haop" / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / ".haop" / name).write_text(content)
+    assert parts._Sources(root).redactor.text("771 772 773 774 775") == "[hidden] " * 4 + "775"

@@ -1,0 +1,29 @@
+"""The secrets that only the records have: former passwords, and those of the other machine. Logs may be as old."""
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from haop.follow import stored
+from haop.project import CONFIG, ENV, relation
+from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, RETIRED_PASSWORDS
+from haop.report import configuration
+
+_DAMAGED = (OSError, ValueError, TypeError)
+
+
+def read(records: Path) -> Iterator[str]:
+    """A damaged record costs only its own secrets."""
+    with suppress(*_DAMAGED):
+        yield from (records / KNOWN_PASSWORD).read_text(encoding="utf-8").splitlines()
+    for name in (AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS):
+        with suppress(*_DAMAGED):
+            yield from map(str, dict(json.loads((records / name).read_bytes())).values())
+    with suppress(*_DAMAGED):
+        for passwords in stored.earlier_passwords(records).values():
+            yield from map(str, passwords)
+    for name in (relation.THEIRS, relation.BASE):
+        with suppress(*_DAMAGED):
+            files = stored.read(records, name)
+            yield from configuration.secrets(configuration.parse(str(files.get(CONFIG, ""))), files.get(ENV, ""))
