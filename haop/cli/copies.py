@@ -90,10 +90,16 @@ def _harms_hosts(project: Project, own: Path) -> bool:
         return False
     if replacement.pending(project) not in (None, replacement.pending(original)):
         return True
-    running = load(project.root) if shared_configuration.read(project) else original
+    running = load(project.root) if shared_configuration.read(project) else max(original, copied, key=_applied_at)
     if differences.unapplied(running, copied) and differences.unapplied(running, project):
         return True
     return not _places(running) <= _places(project) or _shortens_retention(project, running)
+
+
+def _applied_at(project: Project) -> float:
+    """By its events: a plain `cp` renews the times of files."""
+    done = (event for event in project.newest_events() if event.outcome == "done")
+    return next((event.at.timestamp() for event in done if event.action.partition(" ")[0] in {*_APPLY, "upgrade"}), 0)
 
 
 def _places(project: Project) -> set[tuple[str, str, int]]:

@@ -7,8 +7,9 @@ import pytest
 import typer
 
 from haop.cli.app import app
-from haop.cli.copies import DESTRUCTIVE
-from haop.project import applied, load, own_folder, replacement
+from haop.cli.copies import DESTRUCTIVE, require_own_folder
+from haop.cluster import Cluster
+from haop.project import applied, audit, load, own_folder, replacement
 from tests import support
 from tests.backup.support import with_repository
 from tests.copies import assert_refused, copy_of
@@ -125,3 +126,12 @@ def test_up_in_a_copy_over_hosts_neither_moves_nor_reverts_the_original(folder, 
         files = {name: (shop / name).read_bytes() for name in ("haop.toml", ".env")}
         applied.publish(load(copy).applied.parent, files)
     assert_refused(copy, shop, "up")
+
+
+def test_without_etcd_the_folder_that_applied_last_starts_the_hosts(folder):
+    release = copy_of(shop := started(folder, "hosts"))
+    edit(release / "haop.toml", r"(?m)^times = \[\]", 'times = ["03:00"]')
+    audit.record(load(release), "up", "")
+    assert require_own_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
+    audit.record(load(shop), "up", "")
+    assert_refused(release, shop, "up")
