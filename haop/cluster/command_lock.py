@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import TypeVar
 
 from haop.engines.base import Engine
@@ -23,7 +24,7 @@ class _Basis:
     roles: dict[str, tuple[Role, int]]  # of the nodes that answer; with the timeline of a primary
     stage: Stage | None
     last_command: Event | None
-    commands_of_others: frozenset[Event]  # all, because the clocks of their machines differ
+    commands_of_others: set[tuple[datetime, str]] | None  # all, because their clocks differ; None without etcd
     files: dict[str, bytes] = field(repr=False)
 
 
@@ -91,14 +92,14 @@ def ask(question: Callable[[], T]) -> T:
 
 
 @contextmanager
-def released_for_images(project: Project) -> Iterator[None]:
+def released_for_images(project: Project, *, with_roles: bool = True) -> Iterator[None]:
     """As `ask`, for a pull or a build over several hosts: an operator cannot end a command on another's machine."""
     if not project.spec.hosts:
         yield
         return
     before = _release()
     yield
-    _take_again(before, "images were pulled or built, so this command did not go on", with_roles=True)
+    _take_again(before, "images were pulled or built, so this command did not go on", with_roles=with_roles)
 
 
 def _release() -> list[_Basis]:
@@ -127,9 +128,9 @@ def _basis(own: _Locks) -> _Basis:
     for name in (CONFIG, ENV):
         with suppress(OSError):
             files[name] = (project.source / name).read_bytes()
-    others = frozenset[Event]()
+    others = None
     with suppress(ConnectionFailed):  # without etcd there is no lock either
-        others = frozenset(filter(_outdates_plans, audit.remote_events(project)))
+        others = {(event.at, event.action) for event in audit.remote_events(project) if _outdates_plans(event)}
     last = next(filter(_outdates_plans, project.newest_events()), None)
     return _Basis(roles, relation.stage_of(project.records), last, others, files)
 
@@ -139,7 +140,8 @@ def _outdates_plans(event: Event) -> bool:
 
 
 def _change(before: _Basis, after: _Basis) -> str | None:
-    if after.last_command != before.last_command or after.commands_of_others - before.commands_of_others:
+    known, present = before.commands_of_others, after.commands_of_others
+    if after.last_command != before.last_command or (known is not None and present and present - known):
         return "another command has changed the cluster"
     if after.stage != before.stage:
         return "the relation to the other machine has changed"

@@ -22,8 +22,8 @@ def before_plan(cluster: Cluster, progress: Progress) -> None:
     with suppress(HaopError):
         if any(cluster.engine.observe().reachable):
             lacking = _without_image(cluster, cluster.services())
-    if lacking:
-        with command_lock.released_for_images(cluster.project), suppress(HaopError):
+    if lacking:  # no plan rests on the roles yet
+        with command_lock.released_for_images(cluster.project, with_roles=False), suppress(HaopError):
             _get(cluster, lacking, progress)
 
 
