@@ -83,7 +83,10 @@ class OldContainerClient:
             if found:
                 hint = "for a service, change to the folder of its (first) Compose file; else name one container"
                 raise Refused(f"several containers match '{reference}': {names}", hint=hint)
-            hint = "list the containers: docker ps --all; a Compose service must be running: docker compose up --detach"
+            hint = (
+                "list the services: docker compose ps; or the containers: docker ps --all; "
+                "a service must be running: docker compose up --detach"
+            )
             raise Refused(f"there is no container '{reference}'", hint=hint)
         with translate_errors(f"inspect {reference}"):
             return self._describe(self._client.inspect_container(found[0]["Id"]))

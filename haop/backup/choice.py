@@ -128,7 +128,8 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
     elif target.before:
         title, lsn = f"the state before commit {target.before}", target.before.lsn
         if not (containing := Histories(repository).containing(target.before)):
-            raise _unreachable_error(f"{title}: the archive has no WAL at {lsn}", repository)
+            error = _unreachable_error(f"{title}: the archive has no WAL at {lsn}", repository)
+            raise Refused(str(error), hint=f"{error.hint}; list the commits: haop backup changes")
         history = containing
     elif lsn:
         title = f"the state at {lsn}"

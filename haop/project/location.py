@@ -47,7 +47,9 @@ def find(start: Path) -> Path:
         )
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     if _has_compose_file(start):
-        hint = Hint(f"{hint}; for an adopted service: haop adopt SERVICE", "adopt", includes=[hint])
+        hint = Hint(
+            f"{hint}; to adopt a service, or to repair an adopted one: haop adopt SERVICE", "adopt", includes=[hint]
+        )
     elif application := next(filter(adopted_projects, filter(_has_compose_file, start.parents)), None):
         hint = f"change to the application's folder: cd {shlex.quote(str(application))}"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)

@@ -15,7 +15,6 @@ take() {  # prints the new backup's line of list_backups
         list_backups | grep "^$(newest_restorable) "
         return
     fi
-    record_names || true
     rm -rf "$backups"/.[0-9]*
     id=$(timestamp_ago 0)
     if [ -e "$backups/$id" ]; then  # two in one second
@@ -41,6 +40,7 @@ take() {  # prints the new backup's line of list_backups
     fi
     end=$(manifest_field End-LSN | head -n 1) timeline=$(manifest_field Timeline | head -n 1)
     await_received "$timeline" "$end"
+    record_names || true  # not earlier: a list needs all later WAL, and that before the first backup is pruned
     sync "$new"/* "$new"
     echo "$id $parent $timeline $(manifest_field Start-LSN | tail -n 1) $end $(manifest_field Size | awk '{ sum += int(($1 + 4095) / 4096) * 4 } END { printf "%.0f", sum }') $ended" |
         write_file "$backups/$id.info"

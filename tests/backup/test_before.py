@@ -88,6 +88,7 @@ def test_position_without_a_commit_is_refused(shared, haop):
         (just_before, "no commit begins at"),
         (unwritten, f"WAL at {unwritten.lsn}"),
         ("FF/0", "the archive has no WAL at FF/0"),
+        ("FF/0", "list the commits"),
         ("yesterday", "cannot read 'yesterday'"),
     ):
         done = run(haop, shared, "restore", "--before", position, "--accept-loss")

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from haop.backup import commands
 from haop.backup.changes import listing, names, start
 from haop.backup.changes.model import Query
 from haop.backup.service import BackupService
@@ -56,6 +57,14 @@ def find(cluster, since, **query):
 
 def summary(changes):
     return [(each.kind, each.table[1] if each.table else each.oid, each.rows) for each in changes]
+
+
+def test_a_backup_is_followed_by_a_list_of_names(shared):
+    """A list from before the first backup is of no use once the WAL between them is pruned."""
+    end = commands.take(shared, Quiet(), full=False).end
+    _, _, _, checked, _ = (repository(shared) / "names/state").read_text().split()
+
+    assert Lsn.parse(checked) >= end
 
 
 def test_the_service_records_names_by_itself(shared):

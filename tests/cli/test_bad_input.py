@@ -123,6 +123,19 @@ def test_command_outside_a_project_is_refused(refused: Refusals, command: tuple[
 
 
 @pytest.mark.quick
+def test_folder_of_a_plain_stack_leads_to_the_adoption(refused: Refusals, folder: Path) -> None:
+    (folder / "compose.yaml").write_text("services: {}\n")
+    refused("status", says=("to adopt a service", "haop adopt SERVICE"))
+
+
+@pytest.mark.quick
+def test_move_without_a_folder_asks_for_the_hosts_too(haop: Haop, folder: Path) -> None:
+    support.make_project(folder / "shop")
+    done = haop("-C", "shop", "move", "--dry-run")
+    assert (done.code, "three hosts" in done.err) == (2, True), done
+
+
+@pytest.mark.quick
 def test_subfolder_of_an_adopted_application_leads_to_its_folder(refused: Refusals, folder: Path) -> None:
     for name in ("compose.yaml", "src/main.py", "app-ha/haop.toml", "app-ha/stack/endpoint/client.sh"):
         file = folder / "app" / name

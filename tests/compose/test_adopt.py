@@ -279,7 +279,9 @@ def test_unsupported_database_is_refused_with_every_reason(haop: Haop, folder: P
     variables = ("POSTGRES_USER=shop", f"POSTGRES_PASSWORD={PASSWORD}")
     arguments = [part for variable in variables for part in ("--env", variable)]
     arguments += ["--volume", f"{name}:/var/lib/postgresql/data"]
-    assert "there is no container 'nobody'" in haop("adopt", "nobody").err
+    refusal = haop("adopt", "nobody").err
+    assert "there is no container 'nobody'" in refusal
+    assert "docker compose ps" in refusal
     with existing_container(name, 15, *arguments):
         psql(name, "SELECT pg_create_physical_replication_slot('events')")
         psql(name, "SET password_encryption = 'md5'; CREATE ROLE legacy LOGIN PASSWORD 'unknown'")
