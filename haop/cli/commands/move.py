@@ -72,7 +72,7 @@ def move(
     # A cluster that has moved refuses `haop up`, so only its return can apply a correction.
     cluster = open_cluster(ctx, changing="move", reads=Reads.FOLDER_IF_VALID if back else Reads.APPLIED)
     if not (back or to):
-        hint = "name a folder for the new cluster, and its three hosts; for examples: haop move --help"
+        hint = "name a folder for the new cluster, and its three hosts; see the examples with --help"
         raise Refused("no target folder was given", hint=hint)
     if accept_loss:
         outcome = request.abandon_successor(cluster, Terminal(yes), is_dry_run=dry_run)
