@@ -48,6 +48,7 @@ from haop.system.clock import scaled
 from haop.system.waiting import in_background
 
 _CACHED_SECONDS, _STALE_SECONDS, _CONNECT_SECONDS = 1.0, 90.0, 1.5
+_GUEST_SECONDS = 5.0  # as often as the watchers report
 
 
 class _ReportedGuests(Guests):
@@ -208,6 +209,17 @@ class _HostsSampler(Sampler):
             self._silent, self._is_outdated = silent, True
         return replace(seen, silent_hosts=tuple(map(_silent_host, silent)))
 
+    def watch_guests(self) -> None:
+        """A stop of the application's endpoint changes no role, and must not wait a minute for the next refresh.
+
+        It needs a thread of its own: a snapshot has no time for further timeouts of etcd.
+        """
+        known = None
+        while True:
+            if (states := self._runtime.guests.states()) != known:
+                known, self._is_outdated = states, True
+            time.sleep(scaled(_GUEST_SECONDS))
+
     def assessment(self) -> Assessment:
         found = super().assessment()
         return replace(found, findings=(*found.findings, *self._runtime.findings(found.status)))
@@ -288,4 +300,7 @@ def sampler(files: Path, root: Path) -> Sampler:
             time.sleep(scaled(trends.INTERVAL_SECONDS))
 
     start_supervised(sample_trends)
-    return _HostsSampler(cluster, runtime)
+    made = _HostsSampler(cluster, runtime)
+    if project.spec.application.hosts_endpoint:
+        start_supervised(made.watch_guests)
+    return made

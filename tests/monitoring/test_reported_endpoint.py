@@ -19,3 +19,18 @@ def test_report_answers_what_status_asks_of_the_endpoint(check, is_refused):
     endpoint = Running("endpoint", partial(hosts._output, report, "endpoint"), "h1")
     answer = findings._ask(SimpleNamespace(project=SimpleNamespace(spec=haop_toml())), endpoint, is_served=False)
     assert bool(answer.problem) is is_refused
+
+
+def test_only_a_change_of_the_endpoint_brings_the_slow_checks_forward(monkeypatch):
+    reports, outdated = iter([{"h1": True}, {"h1": True}, {"h1": False}, {"h1": False}, {}]), []
+    cluster = SimpleNamespace(project=SimpleNamespace(spec=haop_toml()))
+    sampler = hosts._HostsSampler(cluster, SimpleNamespace(guests=SimpleNamespace(states=partial(next, reports))))
+
+    def refresh(_seconds):
+        outdated.append(sampler._is_outdated)
+        sampler._is_outdated = False
+
+    monkeypatch.setattr(hosts, "time", SimpleNamespace(sleep=refresh))
+    with pytest.raises(StopIteration):
+        sampler.watch_guests()
+    assert outdated == [True, False, True, False, True]
