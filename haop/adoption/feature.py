@@ -26,6 +26,7 @@ class AdoptionFeature(Feature):
         with tolerated("git may not ignore .env", OSError):
             gitignore.provide(cluster.project.root, cluster.project.spec)
         service.restore_files(cluster, progress)
+        hand_over.follow_folder(cluster.project, progress)
         hand_over.reclaim(cluster, progress)
         state = Record.read(cluster.project.root)
         if not (state and state.override):

@@ -44,11 +44,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if not ((state := Record.read(root)) and state.override and state.done):
         return
     if renamed.has_moved(state.override, root):
-        yield Finding(
-            code="folder-moved",
-            severity=Severity.WARNING if state.taken.volume.startswith("/") else Severity.INFO,
-            message=f"the application's folder is no longer {state.override.project.folder}; to follow it: haop up",
-        )
+        yield _folder_moved(state.override, Severity.WARNING if state.taken.volume.startswith("/") else Severity.INFO)
         return
     with connect_client() as docker:
         yield from _replaced(state.override, docker.of_service(state.override))
@@ -63,7 +59,11 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 def of_moved_lines(project: Project) -> Iterator[Finding]:
     """An older checkout has no lines, or those for the cluster that has moved here."""
-    if (lines := hand_over.lines_of(project)) and not override.is_for_hosts(lines):
+    if not (lines := hand_over.lines_of(project)):
+        return
+    if renamed.has_moved(lines, project.root):
+        yield _folder_moved(lines, Severity.INFO)
+    elif not override.is_for_hosts(lines):
         missing = f"haop's lines for {project.spec.name} are missing in {Path(lines.file).name}"
         advice = f"before the next docker compose up, run: haop adopt {lines.service}"
         yield _note(code="lines-missing", message=f"{missing}; {advice}")
@@ -109,6 +109,11 @@ def clients_version(cluster: Cluster) -> float:
     with suppress(ValueError):
         return float((found and _major(found)) or "")
     return cluster.project.spec.postgres
+
+
+def _folder_moved(lines: Override, severity: Severity) -> Finding:
+    message = f"the application's folder is no longer {lines.project.folder}; to follow it: haop up"
+    return Finding(code="folder-moved", severity=severity, message=message)
 
 
 def _note(*, code: str, message: str) -> Finding:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from haop.adoption import application, current_lines, override, start
+from haop.adoption import application, current_lines, override, renamed, start
 from haop.adoption.container import connect_client
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
@@ -18,7 +18,7 @@ from haop.endpoint import rehearsal, running
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
-from haop.project import CONFIG, Project, claims, load, moved
+from haop.project import CONFIG, Project, adopted_projects, claims, load, load_folder, moved, own_folder
 from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
 
@@ -58,6 +58,27 @@ def require_lines(project: Project) -> None:
         command = "haop join" if project.spec.hosts else Hint(f"haop adopt {service}", "adopt")
         hint = Hint(f"in the folder of the Compose file: {command}", includes=[command])
         raise Refused(f"haop does not find its lines for the service {service}", hint=hint)
+
+
+def require_followed(project: Project) -> None:
+    """Before a move: raises `Refused` if the application's folder was renamed since the last `haop up`."""
+    if (lines := lines_of(project)) and renamed.has_moved(lines, project.root):
+        hint = f"follow it: haop -C {project.root} up; then repeat the command"
+        raise Refused(f"the application's folder is no longer {lines.project.folder}", hint=hint)
+
+
+def follow_folder(project: Project, progress: Progress) -> None:
+    """Over hosts: follow a rename of the application's folder; also for the old cluster, which refuses `haop up`."""
+    root = project.root
+    if not (project.spec.hosts and (lines := lines_of(project)) and renamed.has_moved(lines, root)):
+        return
+    for folder in adopted_projects(root.parent):
+        state = Record.read(folder)
+        if state and (departure := moved.departure(load(folder))) and Path(departure.to) == root:
+            old = renamed.follow(Cluster.of(load_folder(folder)), state, progress, successor=root).project
+            own_folder.claim(old)
+            moved.set_departure(old, departure)  # with the new path
+    record(project).write(override.rewrite(renamed.lines_beside(root, lines), root))
 
 
 def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:

@@ -35,8 +35,11 @@ def require_in_place(lines: Override, root: Path) -> None:
         raise Refused(f"the Compose project was adopted in {lines.project.folder}", hint=hint)
 
 
-def follow(cluster: Cluster, state: Record, progress: Progress) -> Cluster:
-    """Write the new paths and the project's new name. Returns the cluster with them; idempotent."""
+def follow(cluster: Cluster, state: Record, progress: Progress, *, successor: Path | None = None) -> Cluster:
+    """Write the new paths and the project's new name. Returns the cluster with them; idempotent.
+
+    If the cluster has moved to the folder `successor`, the lines go on naming that.
+    """
     root, lines = cluster.project.root, state.override
     assert lines
     if not has_moved(lines, root):
@@ -44,27 +47,37 @@ def follow(cluster: Cluster, state: Record, progress: Progress) -> Cluster:
         return cluster
     old, new = lines.project.folder, str(root.parent)
     with progress.step(f"follow the folder from {old} to {new}"):
-        project = replace(
-            lines.project,
-            folder=new,
-            files=[moved(file, old, new) for file in lines.project.files],
-            env_files=[moved(file, old, new) for file in lines.project.env_files],
-        )
-        if has_default_name(lines.project):
-            try:
-                project = replace(project, name=application.default_name(project))
-            except HaopError as error:
-                hint = "set the variables that `docker compose config` needs in this shell"
-                raise Refused(f"Compose cannot read the files in {new}: {error.message}", hint=hint) from error
+        here = lines_beside(root, lines)
+        project = here.project
         _remove_containers_with_mounts_in(cluster, old)
         networks = cluster.project.spec.compose.networks
         cluster = cluster.edited(Edit(CONFIG, partial(relocated, old=lines.project, new=project, networks=networks)))
         cluster = saved(cluster)  # before the record, which alone knows the former path
-        here = replace(lines, project=project, file=moved(lines.file, old, new), copy=_copy(lines, root))
+        here = override.rewrite(replace(here, copy=_copy(lines, root)), successor or root)
         taken = replace(state.taken, volume=moved(state.taken.volume, old, new))
         is_marked = state.is_marked and project.name == lines.project.name  # else it has another volume
-        replace(state, override=override.rewrite(here, root), taken=taken, is_marked=is_marked).save(root)
+        replace(state, override=override.naming(here, root), taken=taken, is_marked=is_marked).save(root)
     return cluster
+
+
+def lines_beside(root: Path, lines: Override) -> Override:
+    """With the paths and the project's name of the folder that holds `root`. Changes nothing."""
+    old, new = lines.project.folder, str(root.parent)
+    project = replace(
+        lines.project,
+        folder=new,
+        files=[moved(file, old, new) for file in lines.project.files],
+        env_files=[moved(file, old, new) for file in lines.project.env_files],
+    )
+    if has_default_name(lines.project):
+        try:
+            project = replace(project, name=application.default_name(project))
+        except HaopError as error:
+            hint = "set the variables that `docker compose config` needs in this shell"
+            raise Refused(f"Compose cannot read the files in {new}: {error.message}", hint=hint) from error
+    return replace(
+        lines, project=project, file=moved(lines.file, old, new), copy=lines.copy and moved(lines.copy, old, new)
+    )
 
 
 def has_default_name(project: ComposeProject) -> bool:

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from haop.adoption import hand_over as service
 from haop.cluster import Cluster
 from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import VOTER
@@ -22,6 +23,7 @@ def require_possible(old: Cluster, new: Cluster) -> None:
     require_destination(old, new.project.root)
     if stage_of(old.project, new.project) in {Stage.STOPPING, Stage.DEPARTED}:
         return
+    service.require_followed(old.project)
     require_target(new, old.runtime.endpoint(primary_of(old)))
     if hosts := new.project.spec.hosts:
         for host in hosts.machines:

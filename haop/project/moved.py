@@ -3,7 +3,9 @@
 A cluster that has moved is kept, and must not accept writes again while its successor does.
 """
 
-from dataclasses import dataclass
+import os
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop.model.service import Endpoint
@@ -40,7 +42,8 @@ def set_departure(project: Project, departure: Departure | None) -> None:
 
 def departure(project: Project) -> Departure | None:
     """The record of the cluster's move; None if it has not moved."""
-    return _departure(project).read()
+    found = _departure(project).read()
+    return replace(found, to=_located(project, found.to)) if found else None
 
 
 def set_arrival(project: Project, arrival: Arrival | None) -> None:
@@ -50,7 +53,8 @@ def set_arrival(project: Project, arrival: Arrival | None) -> None:
 
 def arrival(project: Project) -> Arrival | None:
     """The record of the cluster's source; None if the cluster is not a copy."""
-    return _arrival(project).read()
+    found = _arrival(project).read()
+    return replace(found, origin=_located(project, found.origin)) if found else None
 
 
 def is_arriving(root: Path) -> bool:
@@ -62,6 +66,17 @@ def source(project: Project) -> Endpoint | None:
     """The primary of the source cluster; None if this cluster is not a copy."""
     found = arrival(project)
     return Endpoint(found.host, found.port) if found else None
+
+
+def _located(project: Project, recorded: str) -> str:
+    """The other cluster's folder, also after a rename of the folder that holds both. They share their authority."""
+    beside = project.root.parent / Path(recorded).name
+    if beside != project.root and not os.path.lexists(recorded):
+        with suppress(OSError):
+            key = project.authority / "ca.key"  # its certificate may have been renewed
+            if (beside / key.relative_to(project.root)).read_bytes() == key.read_bytes():
+                return str(beside)
+    return recorded
 
 
 def _departure(project: Project) -> RecordFile[Departure]:

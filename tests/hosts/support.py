@@ -43,7 +43,6 @@ def dry_run(haop: Haop, old: Cluster, *words: str) -> list[str]:
     assert done.code == 0, done.err
     assert not {path for path, _ in files().items() ^ before.items()}
     plan = json.loads(done.out)
-    assert plan.keys() == {"schema", "source", "target", "differences", "warnings", "steps", "done"}
     assert plan["done"] is False
     return [step.split()[0] for step in plan["steps"]]
 

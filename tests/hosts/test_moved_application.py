@@ -2,6 +2,8 @@
 
 import json
 import socket
+from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -34,12 +36,15 @@ def test_moved_application_keeps_its_database(haop, folder, monkeypatch):
             miss_the_service(haop, stack, monkeypatch)
             lose_files(haop, stack, root)
             refuse_in_a_copy(haop, stack)
-            move_back_after_a_prune(haop, stack)
-            assert_same_refusal(haop, root, "the data of an earlier move")
+            with renamed_folder(stack):
+                there = partial(haop, "-C", str(stack.folder))
+                follow_the_folder(there, stack)
+                move_back_after_a_prune(there, stack)
+                assert_same_refusal(there, stack.folder / root.name, "the data of an earlier move")
 
 
-def assert_same_refusal(haop, root, reason):
-    dry, real = (haop("move", str(root), option) for option in ("--dry-run", "--yes"))
+def assert_same_refusal(haop, target, reason):
+    dry, real = (haop("move", str(target), option) for option in ("--dry-run", "--yes"))
     assert (dry.code, real.code, dry.err) == (2, 2, real.err)
     assert reason in " ".join(dry.err.split())
 
@@ -112,6 +117,27 @@ def refuse_in_a_copy(haop, stack):
         for option in ("--yes", "--dry-run"):
             assert_refused(copy / stack.project.name, stack.project, f"move --back {option}")
             assert haop("-C", str(copy), "move", "--back", option).code == 2
+
+
+@contextmanager
+def renamed_folder(stack):
+    folder, project = stack.folder, stack.project
+    stack.folder = folder.rename(f"{folder}-renamed")
+    stack.project = stack.folder / project.name
+    folder.mkdir()  # the fixture `haop` enters it
+    try:
+        yield
+    finally:
+        stack.folder, stack.project = stack.folder.rename(folder), project
+
+
+def follow_the_folder(haop, stack):
+    assert "folder-moved" in findings(haop)
+    assert_same_refusal(haop, "--back", "the application's folder is no longer")
+    succeed(haop, "up", "--yes")
+    assert not {"folder-moved", "lines-missing"} & findings(haop).keys()
+    assert json.loads(succeed(haop, "adopt", "db", "--dry-run", "--json").out)["done"]
+    assert stack.sql(ROWS) == "1005"
 
 
 def move_back_after_a_prune(haop, stack):

@@ -8,6 +8,7 @@ import pytest
 from haop.endpoint import findings
 from haop.endpoint.running import Running
 from haop.monitoring import hosts
+from tests import support
 from tests.observed import haop_toml
 
 pytestmark = pytest.mark.quick
@@ -21,9 +22,9 @@ def test_report_answers_what_status_asks_of_the_endpoint(check, is_refused):
     assert bool(answer.problem) is is_refused
 
 
-def test_only_a_change_of_the_endpoint_brings_the_slow_checks_forward(monkeypatch):
+def test_only_a_change_of_the_endpoint_brings_the_slow_checks_forward(folder, monkeypatch):
     reports, outdated = iter([{"h1": True}, {"h1": True}, {"h1": False}, {"h1": False}, {}]), []
-    cluster = SimpleNamespace(project=SimpleNamespace(spec=haop_toml()))
+    cluster = support.make_project(folder)
     sampler = hosts._HostsSampler(cluster, SimpleNamespace(guests=SimpleNamespace(states=partial(next, reports))))
 
     def refresh(_seconds):

@@ -6,13 +6,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from haop.cli.output.move import result
 from haop.docker import helpers
 from haop.endpoint import findings, rehearsal
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.service import Endpoint
+from haop.move.plan import Plan
+from haop.move.request import Outcome
 from haop.move.stage import Stage, stage_of
-from haop.project import intent, moved
+from haop.project import intent, load, moved
 from tests import support
+from tests.releases import golden
+from tests.releases.tour import keys
 
 
 def test_the_latest_record_decides_the_stage(folder):
@@ -27,6 +32,19 @@ def test_the_latest_record_decides_the_stage(folder):
     intent.clear(old)
     moved.set_arrival(new, None)
     assert (stage_of(old, new), stage_of(new, old)) == (Stage.DEPARTED, Stage.NOT_BEGUN)
+
+
+@pytest.mark.parametrize(("authority", "parent"), [("ours", "after"), ("another", "before")])
+def test_records_follow_a_rename_only_to_the_other_cluster_of_the_move(folder, authority, parent):
+    old, new = (support.make_project(folder / "before" / name).project for name in ("old", "new"))
+    for project, key in ((old, "ours"), (new, authority)):
+        project.authority.mkdir(parents=True, exist_ok=True)
+        (project.authority / "ca.key").write_text(key)
+    moved.set_departure(old, moved.Departure(str(new.root), "db1", "0/3000028"))
+    moved.set_arrival(new, moved.Arrival(str(old.root), "127.0.0.1", 5432))
+    after = (folder / "before").rename(folder / "after")
+    assert moved.departure(load(after / "old")).to == str(folder / parent / "new")
+    assert moved.arrival(load(after / "new")).origin == str(folder / parent / "old")
 
 
 @pytest.mark.parametrize(("runs", "readiness", "standbys", "advice"), [
@@ -79,3 +97,9 @@ def test_a_moved_service_is_missed_only_if_no_node_has_its_session(containers, s
     )
     status = SimpleNamespace(reachable=[SimpleNamespace(name=name) for name in ("db3", "db4")])
     assert [each.message for each in findings._without_guest(cluster, status)] == messages
+
+
+def test_document_has_the_public_keys():
+    """The tour of tests/releases moves no cluster."""
+    document = result(Outcome(Plan(source=Path("/old"), target=Path("/new")))).document
+    assert {f"move: {key}" for key in keys(document)} == golden.read("json-move")
