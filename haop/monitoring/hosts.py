@@ -48,6 +48,7 @@ from haop.system.clock import scaled
 from haop.system.waiting import in_background
 
 _CACHED_SECONDS, _STALE_SECONDS, _CONNECT_SECONDS = 1.0, 90.0, 1.5
+_LATE_SECONDS = 30.0  # of a report; with the delay of the alert, less than a minute
 _GUEST_SECONDS = 5.0  # as often as the watchers report
 
 
@@ -127,7 +128,10 @@ class ReportedRuntime(HostsRuntime):
     def findings(self, status: ClusterStatus) -> Iterator[Finding]:
         """Watchers that do not report although their host works."""
         silent = (node.name for node in status.reachable if not self._has_report(node.name))
-        for host in dict.fromkeys(map(self._spec.host_of, silent)):
+        stalled = [*map(self._spec.host_of, silent)]
+        portless = (each for each in map(self._hosts.host, self._spec.watched_hosts) if not self._ports(each))
+        stalled += (each.name for each in portless if not self._has_report(WATCHER + each.name) and self._answers(each))
+        for host in dict.fromkeys(stalled):
             yield Finding(
                 code="guard-stalled",
                 severity=Severity.ERROR,
@@ -142,18 +146,23 @@ class ReportedRuntime(HostsRuntime):
             return [host for host, answers in zip(hosts, pool.map(self._answers, hosts), strict=True) if not answers]
 
     def _answers(self, host: HostSpec) -> bool:
-        """A refusal is an answer, too. A host without a port of the cluster has only its watcher's reports."""
-        if not (ports := [*ports_on(host, self._hosts, self._spec.nodes).values()]):
-            return host.name not in self._reports or self._has_report(f"{WATCHER}{host.name}")
+        """A refusal is an answer, too. A host without a port of the cluster may drop the probe: its report counts."""
+        ports = self._ports(host)
+        if not ports and (host.name not in self._reports or self._has_report(f"{WATCHER}{host.name}", _LATE_SECONDS)):
+            return True
+        port = ports[0] if ports else self._hosts.etcd_port
         try:
-            socket.create_connection((host.address, ports[0][0]), _CONNECT_SECONDS).close()
+            socket.create_connection((host.address, port), _CONNECT_SECONDS).close()
         except OSError as error:
             return isinstance(error, ConnectionRefusedError)
         return True
 
-    def _has_report(self, service: str) -> bool:
+    def _ports(self, host: HostSpec) -> list[int]:
+        return [ports[0] for ports in ports_on(host, self._hosts, self._spec.nodes).values()]
+
+    def _has_report(self, service: str, seconds: float = _STALE_SECONDS) -> bool:
         with suppress(HostUnreachable):
-            return bool(self._report(service))
+            return bool(self._report(service, seconds))
         return False
 
     def _all_reports(self) -> Mapping[str, Any]:
@@ -163,13 +172,13 @@ class ReportedRuntime(HostsRuntime):
                 found[host] = self._report(f"{WATCHER}{host}")
         return found
 
-    def _report(self, service: str) -> Any:
+    def _report(self, service: str, seconds: float = _STALE_SECONDS) -> Any:
         host = self._spec.host_of(service)
         with self._lock:
             if time.monotonic() - self._read_at > _CACHED_SECONDS:
                 self._read()
             text, changed_at = self._reports.get(host, ("", 0.0))  # a witness may have no watcher
-        if not text or time.monotonic() - changed_at > _STALE_SECONDS:
+        if not text or time.monotonic() - changed_at > seconds:
             raise HostUnreachable(f"no report from {host}")
         return json.loads(text)
 

@@ -1,7 +1,9 @@
 """What the alert for a lost host does not wait for. `journeys/test_lost_machines.py` measures it on servers."""
 
 import threading
+import time
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +13,7 @@ from haop.etcd import client, https
 from haop.model.service import Endpoint
 from haop.monitoring import election, hosts
 from haop.monitoring.snapshot import Sampler, Snapshot
+from tests import support
 from tests.monitoring.test_tracker import Run, finding, having
 from tests.observed import cluster, haop_toml, standby
 
@@ -79,3 +82,24 @@ def test_notifier_without_a_majority_does_not_wait_for_etcd_between_observations
     clock.monotonic = lambda: 9
     part.share("{}")
     assert (part.is_sender(), part.news(), asked) == (True, None, [])
+
+
+@pytest.mark.parametrize(
+    ("age", "probe", "is_silent", "codes"),
+    [
+        (10, TimeoutError, False, []),  # a firewall
+        (31, TimeoutError, True, []),
+        (91, TimeoutError, True, []),
+        (31, ConnectionRefusedError, False, []),
+        (91, ConnectionRefusedError, False, ["guard-stalled"]),
+    ],
+)
+def test_host_without_node_and_etcd_is_probed_once_its_report_is_late(folder, age, probe, is_silent, codes):
+    runtime = hosts.ReportedRuntime(support.make_project(folder / "shop", runtime="hosts").project)
+    runtime._reports = dict.fromkeys(runtime._reports, ('{"containers": {}}', time.monotonic() - age))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(runtime, "_read", lambda: None)
+        patch.setattr(hosts, "ports_on", lambda *_: {})
+        patch.setattr(hosts.socket, "create_connection", Mock(side_effect=probe))
+        assert bool(runtime.silent_hosts()) == is_silent
+        assert [each.code for each in runtime.findings(cluster())] == codes
