@@ -12,6 +12,7 @@ from itertools import groupby
 from haop.backup.commit import Commit, Histories
 from haop.backup.repository import Backup, History, Repository, local_time
 from haop.errors import Refused
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 
 _PAGE = 8192
@@ -129,7 +130,8 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
         title, lsn = f"the state before commit {target.before}", target.before.lsn
         if not (containing := Histories(repository).containing(target.before)):
             error = _unreachable_error(f"{title}: the archive has no WAL at {lsn}", repository)
-            raise Refused(str(error), hint=f"{error.hint}; list the commits: haop backup changes")
+            hint = Hint(f"{error.hint}; list the commits: haop backup changes", includes=[error.hint])
+            raise Refused(str(error), hint=hint)
         history = containing
     elif lsn:
         title = f"the state at {lsn}"

@@ -17,12 +17,13 @@ def before_plan(cluster: Cluster, progress: Progress) -> None:
     """
     if not (cluster.project.spec.hosts and cluster.project.tls.is_dir()):
         return
-    # A repair may need none of these images. The step that needs one tries again, and reports the failure.
     lacking: Mapping[str, Service] = {}
+    # A repair may need none of these images. The step that needs one tries again, and reports the failure.
     with suppress(HaopError):
         if any(cluster.engine.observe().reachable):
             lacking = _without_image(cluster, cluster.services())
-    if lacking:  # no plan rests on the roles yet
+    if lacking:
+        # No plan rests on the roles yet. A failure is reported as above.
         with command_lock.released_for_images(cluster.project, with_roles=False), suppress(HaopError):
             _get(cluster, lacking, progress)
 
