@@ -10,6 +10,7 @@ from haop.cluster import Cluster
 from haop.endpoint import network, running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.running import Running
+from haop.engines.nodes import STALL_SECONDS
 from haop.errors import ConnectionFailed, HaopError, HostUnreachable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME
 from haop.model.finding import Finding, Severity
@@ -17,7 +18,8 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
-from haop.postgres.connection import connected
+from haop.postgres.connection import CONNECT_SECONDS, connected
+from haop.project import locks
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.tolerance import tolerated
 
@@ -40,7 +42,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     endpoints = running.find(cluster)
     is_served = bool(endpoints) and _serves_application(cluster)
-    answers = running.on_each(endpoints, partial(_ask, cluster, is_served=is_served))
+    answers = running.on_each(endpoints, partial(_ask_after_stall, cluster, is_served=is_served))
     for endpoint, answer in zip(endpoints, answers, strict=True):
         yield from _of_endpoint(cluster, endpoint, answer)
     if cluster.project.spec.application.hosts_endpoint and not any(endpoint.place for endpoint in endpoints):
@@ -123,6 +125,17 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, answer: _Answer) -> Iterat
 def problem(endpoint: Running) -> str | None:
     """Why the endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
     return _check(endpoint).problem
+
+
+def _ask_after_stall(cluster: Cluster, endpoint: Running, *, is_served: bool) -> _Answer:
+    """As `observe_after_stall`: one slow login must not fail a command. Status and alerts do not wait."""
+    deadline = SYSTEM_CLOCK.monotonic() + (STALL_SECONDS if locks.COMMAND.command(cluster.project) else 0)
+    while True:
+        begun = SYSTEM_CLOCK.monotonic()
+        answer = _ask(cluster, endpoint, is_served=is_served)
+        # psql has the same exit code for a refusal and for a timeout.
+        if not (answer.problem and begun + CONNECT_SECONDS <= SYSTEM_CLOCK.monotonic() < deadline):
+            return answer
 
 
 def _ask(cluster: Cluster, endpoint: Running, *, is_served: bool) -> _Answer:

@@ -27,7 +27,7 @@ from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
 _REPLAY_SECONDS = 60.0
-_STALL_SECONDS = 15.0
+STALL_SECONDS = 15.0
 _EXITED = {State.STOPPED, State.ABSENT}
 
 
@@ -117,7 +117,7 @@ def observe_cluster(
 
 def observe_after_stall(observe_once: Callable[[], ClusterStatus]) -> ClusterStatus:
     """For a command that is halfway: a primary that misses one probe, as on a busy machine, must not end it."""
-    deadline = SYSTEM_CLOCK.monotonic() + _STALL_SECONDS
+    deadline = SYSTEM_CLOCK.monotonic() + STALL_SECONDS
     while True:
         status = observe_once()
         is_silent = any(isinstance(node, Unreachable) and node.kind is NoAnswer.SILENT for node in status.nodes)

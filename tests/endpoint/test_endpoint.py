@@ -20,7 +20,7 @@ from haop.endpoint.config import address
 from haop.model.service import State
 from haop.operations import rejoin, status, switchover
 from haop.operations.up import up
-from haop.project import guard_hold, load_folder
+from haop.project import guard_hold, load_folder, locks
 from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
@@ -316,6 +316,14 @@ def test_no_waiting_connection_is_forgotten_if_haproxy_gets_little_processor_tim
         forgotten = wait(waiting, timeout=15).not_done  # they would wait for HAProxy's own limit, 35 s
     assert not forgotten
     support.await_health(shop, 90)
+
+
+def test_command_waits_for_an_endpoint_that_stalls(shop):
+    (server,) = (each for each in support.local(shop).data.process("endpoint").children() if each.name() == "haproxy")
+    server.suspend()
+    threading.Timer(7, server.resume).start()  # longer than the two logins of one check
+    with locks.held(shop.project, "up"):
+        assert "endpoint-refused" not in codes(shop)
 
 
 def test_fenced_node_gets_no_connections(shop):
