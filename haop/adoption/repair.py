@@ -145,6 +145,8 @@ def _container(lines: Override) -> OldContainer | None:
             found = docker.find(listed["Id"])
             if found.project and Path(found.project.folder).resolve() == Path(lines.project.folder).resolve():
                 return found
+            if found.project and found.managed_by_haop and not application.existing_files(found.project):
+                return found  # its labels keep the path from before a rename
     return None
 
 

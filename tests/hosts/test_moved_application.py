@@ -136,7 +136,7 @@ def follow_the_folder(haop, stack):
     assert_same_refusal(haop, "--back", "the application's folder is no longer")
     succeed(haop, "up", "--yes")
     assert not {"folder-moved", "lines-missing"} & findings(haop).keys()
-    succeed(haop, "adopt", "db", "--dry-run")  # it reads the old cluster's record
+    assert "already adopted" in succeed(haop, "adopt", "db", "--dry-run").out  # it reads the old cluster's record
     assert stack.sql(ROWS) == "1005"
 
 
