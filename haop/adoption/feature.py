@@ -33,6 +33,12 @@ class AdoptionFeature(Feature):
             return cluster
         return passwords.add_own_superuser(renamed.follow(cluster, state, progress), state)
 
+    def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
+        if cluster.project.spec.application.volumes:
+            from haop.adoption import new_machine
+
+            new_machine.prepare(cluster, progress)
+
     def before_replacement(self, cluster: Cluster) -> None:
         """Only the present data can show which of the application's variables is its password."""
         if cluster.project.spec.application.shares_machine:

@@ -14,6 +14,7 @@ from haop.backup.repository import Backup, History, Lineage, Repository, local_t
 from haop.backup.restore import require_hosts, restorable, restore_node
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.cluster import Cluster, adopted_volume
+from haop.cluster.feature import prepare_machine
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
@@ -250,8 +251,10 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     # Only a container can tell whether an adopted volume is empty.
     _require_empty(cluster, [node.name for node in spec.nodes if not node.volume])
     folder.check(cluster, restoring=True)
+    prepare_machine(cluster, progress)
     if spec.application.volumes:
-        adopted_volume.create_missing(cluster)
+        named = (source for source, _, _ in spec.compose.mounts if not source.startswith("/"))
+        adopted_volume.create_missing(cluster, *named)
     cluster.runtime.check(cluster.settings())
     apply(cluster, progress)
     _require_empty(cluster, [*spec.application.volumes])

@@ -11,13 +11,14 @@ from haop.backup.choice import Scan
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.repository import Lineage, Repository
 from haop.cluster import Cluster
+from haop.cluster.feature import prepare_machine
 from haop.errors import HaopError, Refused
 from haop.model.health import SILENT_HOST, not_mounted
 from haop.model.hint import Hint, only_up
 from haop.model.service import Problem, Service, State
 from haop.operations import render
 from haop.operations.apply import apply
-from haop.project import locks
+from haop.project import locks, migration
 from haop.system.progress import NO_PROGRESS
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
@@ -164,6 +165,9 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     service = cluster.services()[name]
     if not _is_created(cluster, name):
         with locks.held(cluster.project, "backup"):
+            if not cluster.project.is_applied:
+                migration.run(cluster.project)  # removes the links to the home on a lost machine
+                prepare_machine(cluster, NO_PROGRESS)
             apply(cluster, NO_PROGRESS, {name: service})
     cluster.runtime.start(service)
     try:

@@ -57,6 +57,9 @@ class Feature:
     def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
         """Wait until the feature's own ones among these work."""
 
+    def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
+        """Provide what the folder does not bring along: the backups are about to be read where no node may have run."""
+
     def before_replacement(self, cluster: Cluster) -> None:
         """Note what only the present data can tell: a command is about to replace them by older ones."""
 
@@ -151,6 +154,12 @@ def planned_stop(
                 feature.around_planned_stop(cluster, note, force=force, cancellable=cancellable)
             )
         yield note
+
+
+def prepare_machine(cluster: Cluster, progress: Progress) -> None:
+    """All features' `on_new_machine`."""
+    for feature in features():
+        feature.on_new_machine(cluster, progress)
 
 
 def prepare_replacement(cluster: Cluster) -> None:

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 from contextlib import contextmanager
 
+from haop.model.config.spec import node_image
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.application import Stack
@@ -144,17 +145,36 @@ def test_hot_copy_that_is_put_back_is_not_overruled(haop, folder):
         assert stack.sql(ROWS) == "10"
 
 
+def restore_on_a_new_machine(haop, stack, *, with_records):
+    """Only the folder and the backups are left. The commands are those of the manual."""
+    cluster, state = stack.cluster, stack.project / ".haop"
+    with support.folder() as saved:
+        shutil.copytree(state, saved / "state", symlinks=True)
+        stack.compose("down", "--volumes", "--timeout", "1")
+        support.destroy(cluster)
+        shutil.rmtree(state)
+        if with_records:
+            shutil.move(saved / "state", state)
+    docker("rmi", node_image(cluster.project.spec), f"{stack.name}-db")
+    try_docker("volume", "rm", f"{stack.name}_data", f"{stack.name}_exports")
+    assert try_docker("volume", "inspect", f"{stack.name}_data").returncode
+    succeed(haop, "backup", "list")
+    succeed(haop, "up", "--from-backup", "--yes")
+    stack.compose("up", "--detach", "--wait")
+    assert (stack.sql(ROWS), "data-kept" in findings(haop)) == ("1000", False)
+
+
 def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder):
-    with support.folder() as backups, Stack(folder, 17, *SHOP).running() as stack:
+    (folder / "image").mkdir()
+    (folder / "image/Dockerfile").write_text("FROM postgres:17\nLABEL own=17\n")
+    stack = Stack(folder, 17, *SHOP, image="build: image")
+    stack.edit('/data"]', '/data", "exports:/exports"]')
+    stack.edit("\n  data:", "\n  exports:\n  data:")
+    with support.folder() as backups, stack.running():
         assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done
         succeed(haop, "backup")
-        stack.compose("down", "--volumes", "--timeout", "1")
-        support.destroy(stack.cluster)
-        try_docker("volume", "rm", f"{stack.name}_data")
-        assert try_docker("volume", "inspect", f"{stack.name}_data").returncode
-        succeed(haop, "up", "--from-backup", "--yes")
-        stack.compose("up", "--detach", "--wait")
-        assert (stack.sql(ROWS), "data-kept" in findings(haop)) == ("1000", False)
+        restore_on_a_new_machine(haop, stack, with_records=True)
+        restore_on_a_new_machine(haop, stack, with_records=False)  # from git, with .env
 
         # A restore keeps the password that the application has got since.
         succeed(haop, "restore-point", "before")
@@ -163,6 +183,9 @@ def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder):
         stack.compose("up", "--detach", "--wait")
         succeed(haop, "restore", "--to-name", "before", "--yes")
         assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", True)
+
+        succeed(haop, "adopt", "--undo", "--yes")  # by the record that haop has written again
+        assert stack.sql(ROWS) == "1000"
 
 
 def test_data_that_stayed_after_down_and_a_port_that_is_not_published_are_reported(haop, folder):
