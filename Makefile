@@ -57,8 +57,8 @@ lock: $(STAMP) ## Pin by hash what haop and its demo application are installed w
 	$(BIN)/pip --python .venv/.locked/bin/python install --quiet --require-hashes --requirement requirements.txt
 	$(BIN)/cyclonedx-py environment .venv/.locked --pyproject pyproject.toml --output-reproducible --output-file sbom.cdx.json
 
-bench: $(STAMP) ## The benchmarks that need one quiet machine; rewrites their tables
-	$(BIN)/python -m benchmarks.all
+bench: $(STAMP) ## Measure the README's table on a quiet machine, and rewrite it
+	$(BIN)/python -m benchmarks.survival
 
 docs: $(STAMP) ## The manual as a site with search, in build/site; a broken link fails
 	$(BIN)/pip install --quiet --group docs

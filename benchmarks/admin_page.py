@@ -1,6 +1,7 @@
 """A real page: Django's admin list of users. There is no HTTP server, whose time would make the ratios better."""
 
 import statistics
+import sys
 import time
 from functools import cache
 from typing import Any
@@ -78,3 +79,7 @@ def _configure() -> None:
     )
     django.setup()
     urlpatterns.append(path("admin/", admin.site.urls))
+
+
+if __name__ == "__main__":  # with the names of two servers
+    print(relative_rate(*map(Site, sys.argv[1:]), reconnect=True))

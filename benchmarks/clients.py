@@ -4,7 +4,6 @@ Standard input is one line of JSON with each client's kind, conninfo and, for wr
 prints a line `[client, number, begun, ended, port, outcome]`, with times of the system-wide monotonic clock. The
 clients exit at the end of input.
 
-    often    as `write`, every millisecond
     write    multi-host, `target_session_attrs=read-write`: an INSERT every 10 ms, each with a deadline of 1 s
     read     the same with a SELECT; its conninfo sets `target_session_attrs`
     kept     one persistent connection to one node, no deadline: it gets a hung server's reply after it resumes
@@ -23,7 +22,7 @@ from typing import Any
 import psycopg
 from psycopg.abc import PQGen
 
-PACES = {"often": 0.001, "write": 0.01, "read": 0.01, "kept": 0.01, "new": 0.05}
+PACES = {"write": 0.01, "read": 0.01, "kept": 0.01, "new": 0.05}
 DEADLINE_SECONDS = 1.0
 LONG_SECONDS = 600.0
 ACKNOWLEDGED, FAILED, UNKNOWN = "acknowledged", "failed", "unknown"
@@ -67,6 +66,7 @@ class Client:
     def _attempt(self) -> str:
         self._number += 1
         begun, port, outcome = time.monotonic(), None, FAILED
+        is_usable = False
         try:
             link = self._link = self._link or self._connect()
             port = link.info.port
@@ -75,14 +75,16 @@ class Client:
                 link.execute(SELECT).fetchone()
             else:
                 link.execute(INSERT, [self._number])
-            outcome = ACKNOWLEDGED
+            outcome, is_usable = ACKNOWLEDGED, True
+        except psycopg.errors.UndefinedTable:  # a hundred logins a second would slow its restore down
+            outcome, is_usable = FAILED, True
         except psycopg.Error as error:
             if error.sqlstate:  # the server returned an error
                 outcome = FAILED
         row = [self._name, self._number, begun, time.monotonic(), port, outcome]
         with PRINTING:
             print(json.dumps(row), flush=True)
-        if outcome != ACKNOWLEDGED or self._kind == "new":
+        if not is_usable or self._kind == "new":
             self._close()
         return outcome
 

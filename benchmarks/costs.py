@@ -22,7 +22,6 @@ from benchmarks import failover, stack
 from benchmarks.admin_page import Site, relative_rate
 from benchmarks.figures import record
 from benchmarks.haop_side import RUNTIMES, haop_side
-from benchmarks.plain import idle
 from benchmarks.stack import Stack
 from benchmarks.timing import in_turn
 from tests import support
@@ -30,6 +29,7 @@ from tests.releases import versions
 
 _ADOPTIONS, _COMMANDS, _KILLS = 3, 7, 9
 _SETTLE_SECONDS = 15
+_QUIET_SECONDS, _IDLE_SECONDS = 20, 60
 
 Versions = Mapping[str, Sequence[str]]  # haop's command, by column
 
@@ -78,6 +78,17 @@ def beside_plain(sides: Versions) -> None:
             }
     for row in found["checkout"]:
         show(row, {column: found[column][row] for column in sides})
+
+
+def idle(stacks: Sequence[Stack]) -> list[tuple[float, float]]:
+    """For each stack: per cent of a core, and MiB."""
+    time.sleep(_QUIET_SECONDS)
+    groups = [each.groups() for each in stacks]
+    before = [sum(map(stack.cpu_seconds, each)) for each in groups]
+    time.sleep(_IDLE_SECONDS)
+    spent = [sum(map(stack.cpu_seconds, each)) - earlier for each, earlier in zip(groups, before, strict=True)]
+    memory = [sum(map(stack.memory_bytes, each)) for each in groups]
+    return [(100 * seconds / _IDLE_SECONDS, size / 2**20) for seconds, size in zip(spent, memory, strict=True)]
 
 
 def commands(sides: Versions) -> None:

@@ -47,7 +47,7 @@ def report(runs: Sequence[Run]) -> None:
     for name, cells in of.items():
         record("failover", name, cells)
     rows = {row: {name: each[row] for name, each in of.items() if row in each} for row in TABLES["failover"].rows}
-    print(f"\n{machine(runs)}\n\n{markdown('failover', rows)}", end="")
+    print(f"\n{machine(runs)}\n\n{markdown('failover', TABLES['failover'], rows)}", end="")
 
 
 def _figures(runs: Sequence[Run]) -> dict[str, Cell]:

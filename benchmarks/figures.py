@@ -1,10 +1,9 @@
-"""The figures of README.md: benchmarks record them in figures.json, from which this module writes the tables.
+"""The figures of both READMEs: benchmarks record them in figures.json, from which this module writes the tables.
 
 Run it after a change to a label, or to figures.json: python -m benchmarks.figures
 """
 
 import json
-import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -12,9 +11,9 @@ from typing import NamedTuple
 
 FIGURES = Path(__file__).with_suffix(".json")
 PAGE = Path(__file__).with_name("README.md")
-SATURATED = "HAOP_BENCH_SATURATED"  # a variable that benchmarks.load sets
+FRONT_PAGE = Path(__file__).parents[1] / "README.md"
 
-Cell = float | Sequence[float] | str  # as many numbers as the format of its row has fields, or a text
+Cell = float | Sequence[float] | str  # the numbers for the format of its row, or a text
 
 
 class Table(NamedTuple):
@@ -22,7 +21,7 @@ class Table(NamedTuple):
 
     corner: str
     columns: Mapping[str, str]  # headings
-    rows: Mapping[str, tuple[str, str]]  # label, and the format of each cell
+    rows: Mapping[str, tuple[str, str | Sequence[str]]]  # label, and the format of all cells or of each
 
 
 _SECONDS, _SHARE, _RANGE = "{:.2f} ({:.2f})", "{:,} of {:,}", "{:.1f} ({:.1f} to {:.1f})"
@@ -33,27 +32,48 @@ SIDES = {
     "pg_auto_failover aggressive": "pg_auto_failover",
     "Patroni fastest": "Patroni",
 }
-_FAULTS = ("switchover", "stop", "kill", "crash", "pause", "host-down", "partition", "partition-peers", "standby")
-_RATE = "{:,.0f}"
+_OUTAGE, _OUTAGES = "{0:.1f}; {1:,}", "{0:.2f} ({2:.2f} to {3:.2f}); {1:,}"
+_BACK, _LOSS = "{:.1f} s, {:,} rows lost", "{:.0f} s, {:,} rows lost"
+# The figures of the table "survival", as the project's README shows them.
+SUMMARY = Table(
+    "",
+    {
+        "plain": "a plain container",
+        "one": "one machine",
+        "two": "[two machines](docs/second-machine.md)",
+        "three": "[three machines](docs/several-hosts.md)",
+    },
+    {
+        "kill": ("PostgreSQL is killed", _BACK),
+        "hang": ("PostgreSQL hangs", _BACK),
+        "drop": (
+            "a table is dropped, and you [restore it](docs/restore.md)",
+            (f"{_BACK}: all since the dump", _BACK, _BACK, _BACK),
+        ),
+        "lost": (
+            "the primary's machine is lost",
+            (
+                f"you restore the dump: {_LOSS}",
+                f"you restore the offsite copy, up to five minutes old: {_LOSS}",
+                f"you run `haop promote`: {_LOSS}",
+                f"automatic, if the application runs on another: {_LOSS}",
+            ),
+        ),
+        "page": ("rate of a Django page", "{:.0f} %"),
+        "queries": ("rate of [tiny queries](docs/endpoint.md#what-it-costs): reads, writes", "{:.0f} %, {:.0f} %"),
+    },
+)
 TABLES = {
-    "plain": Table(
-        "",
-        {"plain": "plain", "adopted": "adopted", "ratio": "ratio"},
+    "survival": Table(
+        "write gap in seconds; rows lost",
+        {"plain": "plain", "one": "one machine", "two": "two", "three": "three"},
         {
-            "kill": ("write gap in seconds, median (slowest): SIGKILL", _SECONDS),
-            "kill-large": ("the same at 5 GB under load", _SECONDS),
-            "hang": ("the same: `docker pause`", _SECONDS),
-            "volume": ("the same: its volume is lost", _SECONDS),
-            "lost-volume": ("acknowledged writes lost with the volume", _SHARE),
-            "adoption": ("write gap of `haop adopt` itself, once", "{:.1f}"),
-            "read-1": ("transactions a second without TLS: reads, 1 client", _RATE),
-            "read-8": ("the same: reads, 8 clients", _RATE),
-            "write-8": ("the same: writes, 8 clients", _RATE),
-            "read-8-tls": ("with libpq's defaults, which take haop's TLS: reads, 8 clients", _RATE),
-            "write-8-tls": ("the same: writes, 8 clients", _RATE),
-            "read-8-direct": ("without TLS and without the endpoint: reads, 8 clients", _RATE),
-            "write-8-direct": ("the same: writes, 8 clients", _RATE),
-            "idle-ten": ("idle: ten stacks together", "{:.0f} %; {:,.0f} MiB"),
+            "kill": ("three kills: median (range); sum", _OUTAGES),
+            "hang": ("three hangs, likewise", _OUTAGES),
+            "drop": ("one dropped table", _OUTAGE),
+            "lost": ("one lost machine", _OUTAGE),
+            "page": ("rate of the page", "{:.0f} %"),
+            "queries": ("rate of pgbench: reads, writes", "{:.0f} %, {:.0f} %"),
         },
     ),
     "costs": Table(
@@ -91,18 +111,13 @@ TABLES = {
             "failed": ("repetitions that failed, and are in no figure", _SHARE),
         },
     ),
-    "hosts": Table(
-        "seconds: median (range)",
-        {"watcher": "write gap", "alone": "the same, Patroni alone", "redundancy": "every standby streams again"},
-        {fault: (f"`{fault}`", _RANGE) for fault in _FAULTS},
-    ),
     "lost": Table(
-        "write gap in seconds: median (range)",
-        {"fast": "with `fast_failover`", "plain": "Patroni alone"},
+        "",
+        {"fast": "with `fast_failover`"},
         {
-            f"{fault}-{route}": (f"`{fault}`, {client}", _RANGE)
-            for fault in ("host-down", "partition")
-            for route, client in (("direct", "the string of `haop dsn`"), ("endpoint", "through the endpoint"))
+            "direct": ("write gap in seconds, median (range): the string of `haop dsn`", _RANGE),
+            "endpoint": ("the same through the endpoint", _RANGE),
+            "lost": ("acknowledged writes lost", "{:,}"),
         },
     ),
     "follower": Table(
@@ -141,13 +156,8 @@ TABLES = {
 }
 
 
-def record(table: str, column: str, cells: Mapping[str, Cell], *, saturated: bool = False) -> None:
-    """Replace figures of one column, in figures.json and in the page.
-
-    A figure is recorded only on the kind of machine that its table describes: a saturated one, or a quiet one.
-    """
-    if saturated != (SATURATED in os.environ):
-        return
+def record(table: str, column: str, cells: Mapping[str, Cell]) -> None:
+    """Replace figures of one column, in figures.json and in the pages."""
     figures = json.loads(FIGURES.read_text())
     for row, cell in cells.items():
         if row not in TABLES[table].rows or column not in TABLES[table].columns:
@@ -157,29 +167,34 @@ def record(table: str, column: str, cells: Mapping[str, Cell], *, saturated: boo
     # One line for each cell, so that a diff shows the figures that changed.
     text = re.sub(r"\[[^]]*]", lambda cell: json.dumps(json.loads(cell[0])), json.dumps(figures, indent=2))
     FIGURES.write_text(text + "\n")
-    PAGE.write_text(page())
+    write_pages()
 
 
-def page() -> str:
-    """README.md with regenerated tables; a comment in the first cell of a table has its name.
+def write_pages() -> None:
+    for path, text in pages().items():
+        path.write_text(text)
 
-    Of a table without figures only that comment is there.
-    """
+
+def pages() -> dict[Path, str]:
+    """Both pages with regenerated tables; a comment in the first cell of a table has its name."""
     figures = json.loads(FIGURES.read_text())
-    tables = re.compile(r"^(?:\| )?<!-- (\w+) -->.*\n(?:\|.*\n)*", re.MULTILINE)
-    return tables.sub(lambda found: markdown(found[1], figures[found[1]]), PAGE.read_text())
+    tables = re.compile(r"^\| <!-- (\w+) -->.*\n(?:\|.*\n)*", re.MULTILINE)
+
+    def page(path: Path, layouts: Mapping[str, Table]) -> str:
+        return tables.sub(lambda found: markdown(found[1], layouts[found[1]], figures[found[1]]), path.read_text())
+
+    return {PAGE: page(PAGE, TABLES), FRONT_PAGE: page(FRONT_PAGE, {"survival": SUMMARY})}
 
 
-def markdown(name: str, figures: Mapping[str, Mapping[str, Sequence[float] | str]]) -> str:
-    if not any(figures.values()):
-        return f"<!-- {name} -->\n"
-    corner, columns, rows = TABLES[name]
+def markdown(name: str, layout: Table, figures: Mapping[str, Mapping[str, Sequence[float] | str]]) -> str:
+    corner, columns, rows = layout
     lines = [[f"<!-- {name} -->{corner}", *columns.values()], ["---"] * (len(columns) + 1)]
     for row, (label, form) in rows.items():
-        cells = (figures[row].get(column, "–") for column in columns)
-        lines.append([label, *(cell if isinstance(cell, str) else form.format(*cell) for cell in cells)])
-    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+        forms = [form] * len(columns) if isinstance(form, str) else form
+        cells = zip((figures[row].get(column, "–") for column in columns), forms, strict=True)
+        lines.append([label, *(cell if isinstance(cell, str) else each.format(*cell) for cell, each in cells)])
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines).replace(" 1 rows", " 1 row")
 
 
 if __name__ == "__main__":
-    PAGE.write_text(page())
+    write_pages()

@@ -85,10 +85,10 @@ def clients(nodes: Mapping[str, Endpoint], login: Login, old: str, first: int, *
 
 
 @contextmanager
-def running(specs: Sequence[tuple[str, str, str, int]]) -> Iterator[Ledger]:
+def running(specs: Sequence[tuple[str, str, str, int]], prefix: Sequence[str] = ()) -> Iterator[Ledger]:
     """Run clients during the block; each is a name, a kind, a conninfo and its first row number."""
     ledger = Ledger()
-    argv = (sys.executable, "-m", "benchmarks.clients")
+    argv = (*prefix, sys.executable, "-m", "benchmarks.clients")
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdin
         assert process.stdout

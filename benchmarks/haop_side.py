@@ -20,7 +20,7 @@ from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 
 MAJOR = 15
-RUNTIMES = ("local", "compose")  # single-machine runtimes; hosts.py covers several hosts
+RUNTIMES = ("local", "compose")
 FAILOVER = "guard failover"
 _PHASE = re.compile(r"(?P<event>[a-z][a-z ]*?) (?P<node>[\w.-]+) \+(?P<seconds>[0-9.]+) s")
 

@@ -35,11 +35,11 @@ volumes: {{data: {{}}}}
 
 
 class Stack:
-    """A database, and a container in which pgbench stands for the application."""
+    """A database, and a container that stands for the application."""
 
     def __init__(self, folder: Path, haop: Sequence[str]) -> None:
         self.haop = haop
-        self.folder, self.name, self.is_adopted = folder, folder.name, False
+        self.folder, self.name = folder, folder.name
         self.cluster = f"{self.name}-ha"
         port = support.free_ports(1)
         self.conninfo = f"host=127.0.0.1 port={port} user=shop password=secret connect_timeout=5"
@@ -54,39 +54,13 @@ class Stack:
 
     def adopt(self) -> None:
         self.run(*self.haop, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
-        self.is_adopted = True
         if f"/{self.cluster}-guard-1" not in {each["Name"] for each in self._containers()}:
             raise SystemExit("the guard is no service on this machine, so its cost would be missing")
 
-    def pgbench(self, *arguments: str, **variables: str) -> tuple[str, ...]:
-        """The command that runs pgbench in the application's container."""
-        environment = (f"--env={name}={value}" for name, value in variables.items())
-        return ("docker", "exec", *environment, f"{self.name}-app-1", "pgbench", *arguments)
-
-    def sql(self, statement: str) -> list[tuple[Any, ...]]:
-        with psycopg.connect(self.conninfo, autocommit=True) as connection:
-            cursor = connection.execute(statement)
-            return cursor.fetchall() if cursor.description is not None else []
-
-    def await_ready(self) -> None:
-        """Wait until it answers; if it is adopted, until `haop status` is content."""
-
-        def is_ready() -> bool:
-            with suppress(psycopg.Error):
-                lag = "SELECT FROM pg_stat_replication WHERE pg_current_wal_lsn() - replay_lsn < 2^20"
-                status = (*self.haop, "-C", str(self.folder / self.cluster), "status")
-                return bool(self.sql(lag if self.is_adopted else "SELECT")) and not (
-                    self.is_adopted and subprocess.run(status, capture_output=True, check=False).returncode
-                )
-            return False
-
-        wait_until(is_ready, deadline=600, pause=0.5, waiting_for=f"{self.name} to be ready")
-
-    def server(self) -> dict[str, Any]:
-        """Docker's details of the container that takes the writes."""
-        [(node,)] = self.sql("SHOW cluster_name")
-        name = f"{self.cluster}-{node}-1" if self.is_adopted else f"{self.name}-db-1"
-        return dict(json.loads(self.run("docker", "inspect", name))[0])
+    def answers(self) -> bool:
+        with suppress(psycopg.Error), psycopg.connect(self.conninfo):
+            return True
+        return False
 
     def address(self) -> str:
         """The address of `db` in the application's network."""
@@ -118,7 +92,7 @@ def running(folder: Path, haop: Sequence[str] = (HAOP,)) -> Iterator[Stack]:
     stack = Stack(folder, haop)
     try:
         stack.run("docker", "compose", "up", "--detach")
-        stack.await_ready()
+        wait_until(stack.answers, deadline=600, pause=0.5, waiting_for=f"{stack.name} to answer")
         yield stack
     finally:
         stack.remove()
@@ -145,8 +119,3 @@ def memory_bytes(group: Path) -> int:
         with suppress(psutil.Error):
             total += psutil.Process(int(process)).memory_full_info().pss
     return total
-
-
-def empty_volume(server: dict[str, Any]) -> None:
-    [volume] = (Path(mount["Source"]) for mount in server["Mounts"] if mount["Destination"] == _DATA)
-    subprocess.run(("find", str(volume), "-mindepth", "1", "-delete"), capture_output=True, check=False)

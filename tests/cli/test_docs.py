@@ -153,31 +153,32 @@ def test_every_link_resolves(page: Path) -> None:
 
 def test_the_benchmark_tables_have_the_recorded_figures() -> None:
     text = figures.PAGE.read_text()
-    assert text == figures.page(), "run: .venv/bin/python -m benchmarks.figures"
+    assert text == figures.pages()[figures.PAGE], "run: .venv/bin/python -m benchmarks.figures"
     assert re.findall(r"<!-- (\w+) -->", text) == [*figures.TABLES] == [*json.loads(figures.FIGURES.read_text())]
 
 
 def test_the_readme_repeats_the_recorded_figures() -> None:
-    plain, readme = json.loads(figures.FIGURES.read_text())["plain"], (ROOT / "README.md").read_text()
-    kill, reads, writes = plain["kill"], float(plain["read-8-tls"]["ratio"]), float(plain["write-8-tls"]["ratio"])
-    assert f"restart in {kill['plain'][0]:.2f} s | failover in {kill['adopted'][0]:.2f} s" in readme
-    assert f"failover in {plain['hang']['adopted'][0]:.2f} s" in readme
-    assert f"reads {reads * 100:.0f} %, writes {writes * 100:.0f} %" in readme
+    text = figures.FRONT_PAGE.read_text()
+    assert "| <!-- survival -->" in text
+    assert text == figures.pages()[figures.FRONT_PAGE], "run: .venv/bin/python -m benchmarks.figures"
 
 
-def test_a_benchmark_records_a_figure_only_for_its_kind_of_machine(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name in ("FIGURES", "PAGE"):
+@pytest.mark.parametrize("name", figures.TABLES)
+def test_every_cell_of_a_benchmark_is_measured(name: str) -> None:
+    recorded, table = json.loads(figures.FIGURES.read_text())[name], figures.TABLES[name]
+    assert [(row, column) for row in table.rows for column in table.columns if column not in recorded[row]] == []
+
+
+def test_a_recorded_figure_reaches_both_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("FIGURES", "PAGE", "FRONT_PAGE"):
         (tmp_path / name).write_text(getattr(figures, name).read_text())
         monkeypatch.setattr(figures, name, tmp_path / name)
-    before = figures.FIGURES.read_text().splitlines()
-    figures.record("backup", "haop", {"full": 123.44})
-    monkeypatch.setenv(figures.SATURATED, "1")
-    figures.record("backup", "haop", {"full": 999})
-    assert "| full backup | 123.4 s |" in figures.PAGE.read_text()
-    after = figures.FIGURES.read_text().splitlines()
-    assert [new.strip() for old, new in zip(before, after, strict=True) if old != new] == ['"haop": [123.44],']
+    expected = json.loads(figures.FIGURES.read_text())
+    expected["survival"]["lost"]["two"] = cell = [123.44, 1, 123.44, 123.44]
+    figures.record("survival", "two", {"lost": cell})
+    assert "| 123.4; 1 |" in figures.PAGE.read_text()
+    assert "| you run `haop promote`: 123 s, 1 row lost |" in figures.FRONT_PAGE.read_text()
+    assert json.loads(figures.FIGURES.read_text()) == expected
 
 
 @pytest.mark.parametrize("name", sorted(page.name for page in (DOCS / "es").glob("*.md")))
