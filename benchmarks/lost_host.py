@@ -27,7 +27,7 @@ from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
 from tests.hosts.lab import hosts
-from tests.hosts.support import image, set_fast_failover
+from tests.hosts.support import endpoint_images, image, set_fast_failover
 
 RUNS = 3
 
@@ -74,7 +74,10 @@ def main() -> None:
 @contextmanager
 def running() -> Iterator[Cluster]:
     """A running cluster over three hosts, whose endpoints serve this machine."""
-    with support.folder() as folder, hosts(3, [image(folder / "alone"), ETCD_IMAGE, PROXY_IMAGE]) as machines:
+    with (
+        support.folder() as folder,
+        hosts(3, [image(folder / "alone"), ETCD_IMAGE, PROXY_IMAGE, *endpoint_images()]) as machines,
+    ):
         options = [host.option for host in machines]
         root = support.make_project(
             folder / "shop", runtime="hosts", hosts=options, durability="sync", nodes=3

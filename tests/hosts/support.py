@@ -17,9 +17,11 @@ from haop.cluster import Cluster
 from haop.move import successor
 from haop.operations.init import InitOptions
 from haop.project import load
+from haop.system.files import built, shipped
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
+from tests.compose.stacks import docker
 from tests.conftest import Haop
 from tests.failure_points import when_unlocked
 
@@ -76,6 +78,14 @@ def image(where: Path, postgres: int | None = None) -> str:
     finally:
         cluster.runtime.down(volumes=True, report=print)
     return next(service.image for service in cluster.services().values() if service.build and service.image)
+
+
+def endpoint_images() -> tuple[str, str]:
+    """The endpoint's image and its base, likewise."""
+    base, folder = f"postgres:{support.PATRONI_POSTGRES}", shipped("compose") / "endpoint"
+    endpoint = built("haop-endpoint", folder / "Dockerfile", base=base)
+    docker("build", "--force-rm", "--tag", endpoint, "--build-arg", f"BASE={base}", str(folder))
+    return base, endpoint
 
 
 def set_fast_failover(root: Path, *, on: bool = True) -> None:

@@ -4,14 +4,12 @@ import psycopg
 import pytest
 
 from haop.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
-from haop.system.files import built, shipped
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.stacks import docker
 from tests.conftest import require_hosts
 from tests.hosts import lab
 from tests.hosts.site import Site
-from tests.hosts.support import image
+from tests.hosts.support import endpoint_images, image
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -21,11 +19,8 @@ PRIMARY, STANDBY = 5450, 5451
 @pytest.fixture(scope="module")
 def site():
     require_hosts()
-    base, folder = f"postgres:{support.PATRONI_POSTGRES}", shipped("compose") / "endpoint"
-    endpoint = built("haop-endpoint", folder / "Dockerfile", base=base)
-    docker("build", "--force-rm", "--tag", endpoint, "--build-arg", f"BASE={base}", str(folder))
     with support.folder() as where:
-        images = [image(where / "alone"), ETCD_IMAGE, PROXY_IMAGE, base, endpoint]
+        images = [image(where / "alone"), ETCD_IMAGE, PROXY_IMAGE, *endpoint_images()]
         with lab.hosts(3, images) as machines:
             made = Site(where, machines, "sync")
             config = made.root / "haop.toml"
