@@ -79,7 +79,7 @@ def sides() -> dict[str, Opener]:
 def main() -> None:
     """Repeat each fault on each side, and print the table at the end."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("runs", nargs="?", type=int, default=2)
+    parser.add_argument("runs", nargs="?", type=int, default=5)
     parser.add_argument("--sides", nargs="+", choices=NAMES, default=list(NAMES))
     parser.add_argument("--cells", nargs="+", choices=CELLS, default=list(CELLS))
     options = parser.parse_args()
