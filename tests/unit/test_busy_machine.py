@@ -23,7 +23,7 @@ def test_only_a_silent_primary_is_asked_again(answers, expected):
 
 
 def test_primary_that_stays_silent_ends_the_wait(monkeypatch):
-    monkeypatch.setattr(nodes, "_STALL_SECONDS", 0.01)
+    monkeypatch.setattr(nodes, "STALL_SECONDS", 0.01)
     assert nodes.observe_after_stall(lambda: SILENT) is SILENT
 
 
