@@ -8,7 +8,7 @@ from typing import Any
 from haop.backup.config import Archive
 from haop.cluster import Cluster
 from haop.errors import Refused
-from haop.project import Project, differences, load, own_folder, peek, replacement
+from haop.project import Project, load, own_folder, peek, replacement
 from haop.project.record_file import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
@@ -52,9 +52,8 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
             raise
         return None  # it must not prevent a start or a failover
     if own and own != project.root and (destroys or _start_destroys(cluster, own, command, parameters)):
-        what = "data, backups or configuration" if project.spec.hosts and not destroys else "data or backups"
         raise Refused(
-            f"this folder is a copy of {own}: the command would delete or replace that cluster's {what}",
+            f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
             hint=f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
             "Only if this folder is the original's next release, and may delete its data: haop join --take-over",
         )
@@ -91,8 +90,6 @@ def _harms_hosts(project: Project, own: Path) -> bool:
     if replacement.pending(project) not in (None, replacement.pending(original)):
         return True
     running = load(project.root) if shared_configuration.read(project) else max(original, copied, key=_applied_at)
-    if differences.unapplied(running, copied) and differences.unapplied(running, project):
-        return True
     return not _places(running) <= _places(project) or _shortens_retention(project, running)
 
 

@@ -113,24 +113,30 @@ def test_up_in_a_copy_does_not_endanger_the_backups(folder, file, pattern, new):
     assert_refused(copy, shop, "restart db2")
 
 
-@pytest.mark.parametrize("change", ["ports", "retention", "original", "records"])
-def test_up_in_a_copy_over_hosts_neither_moves_nor_reverts_the_original(folder, change):
+@pytest.mark.parametrize("change", ["ports", "retention", "records"])
+def test_up_in_a_copy_over_hosts_neither_moves_nor_empties_the_original(folder, change):
     copy = copy_of(shop := started(folder, "hosts"))
     if change == "records":
         replacement.begin(load(copy), "restore", are_older=True, is_other_cluster=False)
     elif change == "ports":
         edit(copy / "haop.toml", rf"port = {load(copy).spec.nodes[0].port}\b", "port = 15432")
     else:
-        edit((shop if change == "original" else copy) / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
+        edit(copy / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
     if change in {"ports", "retention"}:  # else the edit would count as what the copy has applied
         files = {name: (shop / name).read_bytes() for name in ("haop.toml", ".env")}
         applied.publish(load(copy).applied.parent, files)
     assert_refused(copy, shop, "up")
 
 
+def test_release_with_outdated_records_applies_its_configuration_over_hosts(folder):
+    release = copy_of(shop := started(folder, "hosts"))
+    edit(shop / "haop.toml", r"(?m)^times = \[\]", 'times = ["03:00"]')
+    assert require_own_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
+
+
 def test_without_etcd_the_folder_that_applied_last_starts_the_hosts(folder):
     release = copy_of(shop := started(folder, "hosts"))
-    edit(release / "haop.toml", r"(?m)^times = \[\]", 'times = ["03:00"]')
+    edit(release / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
     audit.record(load(release), "up", "")
     assert require_own_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
     audit.record(load(shop), "up", "")

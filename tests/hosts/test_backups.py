@@ -72,7 +72,7 @@ def test_table_is_restored_to_before_a_listed_change(haop: Haop, shop: Cluster) 
 
 def test_question_admits_another_operator_and_notices_the_change(haop: Haop, shop: Cluster, second: Path) -> None:
     root = shop.project.root
-    older = copy_of(root, second.with_name("older"))
+    release = copy_of(root, second.with_name("release"))  # its records miss the other operator's change
 
     def answer() -> str:
         set_key(second, "postgres.parameters", "work_mem", "7MB")
@@ -81,9 +81,12 @@ def test_question_admits_another_operator_and_notices_the_change(haop: Haop, sho
 
     printed = terminal.run(f"{HAOP} restart", root, answers={"y/N": answer}, code=2)
     assert "another command has changed the cluster" in " ".join(printed.split())
-    assert_refused(older, root, "up")
     assert support.sql(shop, support.primary_of(shop), "SHOW work_mem") == [("7MB",)]
-    shutil.copy(second / "haop.toml", root)
+
+    set_key(release, "postgres.parameters", "work_mem", "8MB")
+    assert_outcome(haop("-C", str(release), "up"), shop, backup_disk(shop))
+    assert support.sql(shop, support.primary_of(shop), "SHOW work_mem") == [("8MB",)]
+    shutil.copy(release / "haop.toml", root)
 
 
 def test_pull_admits_another_operator(haop: Haop, shop: Cluster, second: Path) -> None:
