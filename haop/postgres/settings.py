@@ -83,12 +83,17 @@ def pending(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
 
 
 def read_pending(connection: BoundedConnection) -> tuple[Pending, ...]:
-    """Like `pending`. Reads again while Patroni is rewriting postgresql.conf: all settings would seem removed."""
+    """Like `pending`. Reads again while Patroni is rewriting postgresql.conf: all settings would seem removed.
+
+    Whoever has read the empty file, this session or the server, keeps their `pending_restart` until it has read the
+    whole file. So only an answer that repeats counts.
+    """
     rows: list[tuple[Any, ...]] = []
 
     def is_written() -> bool:
+        previous = rows.copy()
         rows[:] = connection.execute(query("pending"))
-        return not any(unwritten for *_, unwritten in rows)
+        return rows == previous and not any(unwritten for *_, unwritten in rows)
 
     with suppress(DeadlineExceeded):  # the file really lacks the settings
         wait_until(is_written, deadline=_WRITE_SECONDS, waiting_for="postgresql.conf to be written")

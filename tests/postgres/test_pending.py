@@ -6,8 +6,8 @@ from haop.model.service import Endpoint
 from haop.postgres import settings
 from tests import support
 
+WRITE = "printf '%s\\n' max_wal_senders=22 logging_collector=off shared_buffers=16384kB >\"$PGDATA/patroni.conf\""
 START = """
-    echo 'max_wal_senders = 22' >"$PGDATA/patroni.conf"
     pg_ctl start -l "$PGDATA.log" -o "-c config_file='$PGDATA/patroni.conf' -c data_directory='$PGDATA' -p {port} \
         -c hba_file='{hba}' -c unix_socket_directories= -c max_wal_senders=22"
     : >"$PGDATA/patroni.conf"
@@ -19,9 +19,9 @@ def test_half_written_settings_file_needs_no_restart(runtime, folder):
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:
         shop.runtime.stop("db1")
         port = support.free_ports(1)
+        support.run_shell_on_node(shop, "db1", WRITE)
         support.run_shell_on_node(shop, "db1", START.format(port=port, hba=shop.project.root / "stack" / "pg_hba.conf"))
-        write = "echo 'max_wal_senders = 22' >\"$PGDATA/patroni.conf\""
-        writer = threading.Timer(1, support.run_shell_on_node, [shop, "db1", write])
+        writer = threading.Timer(1, support.run_shell_on_node, [shop, "db1", WRITE])
         writer.start()
         try:
             assert settings.pending(Endpoint("127.0.0.1", port), shop.accounts.admin) == ()
