@@ -11,8 +11,8 @@
     └── NoPrimary            exit 4: no primary, or two; a drill could not start
 
 The message says what happened; the hint says what to do next. Any other exception is a bug in haop and shows its
-traceback. Exit 5 is a verdict, not an error: a measurement or a comparison was not possible. `ConnectionFailed` never
-reaches the CLI: observation turns it into `Unreachable`.
+traceback. Exit 5 is a verdict, not an error: a measurement or a comparison was not possible. Observation turns
+`ConnectionFailed` into `Unreachable`; one that ends a command has exit 1.
 """
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from haop.cli.options import become_owner, folder
-from haop.errors import HaopError, Refused, SettingsRejected
+from haop.errors import ConnectionFailed, HaopError, Refused, SettingsRejected
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
@@ -127,6 +127,8 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
 
     if isinstance(error, SettingsRejected) and error.unknown_parameter:
         error.hint = stray_key_hint(project.root / CONFIG, key=error.unknown_parameter) or error.hint
+    if isinstance(error, ConnectionFailed) and not error.hint:
+        error.hint = "to see which server fails: haop status; then repeat the command"
     with suppress(OSError):
         error.hint = unfinished.leading_out(project, error.hint)
         if isinstance(error, Refused):

@@ -10,7 +10,6 @@ from haop.cluster import Cluster
 from haop.endpoint import network, running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.running import Running
-from haop.engines.nodes import STALL_SECONDS
 from haop.errors import ConnectionFailed, HaopError, HostUnreachable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME
 from haop.model.finding import Finding, Severity
@@ -18,7 +17,7 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
-from haop.postgres.connection import CONNECT_SECONDS, connected
+from haop.postgres.connection import CONNECT_SECONDS, STALL_SECONDS, connected
 from haop.project import locks
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.tolerance import tolerated

@@ -19,7 +19,7 @@ from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Un
 from haop.model.text import size
 from haop.postgres import observe, replication
 from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected
+from haop.postgres.connection import STALL_SECONDS, BoundedConnection, Login, Unanswered, connected
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK
@@ -27,7 +27,6 @@ from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
 _REPLAY_SECONDS = 60.0
-STALL_SECONDS = 15.0
 _EXITED = {State.STOPPED, State.ABSENT}
 
 

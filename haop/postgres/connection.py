@@ -28,6 +28,8 @@ from haop.model.status import FULL, NoAnswer
 # psycopg raises a connect_timeout below 2 s to 2 s (libpq's documentation, "connect_timeout").
 CONNECT_SECONDS = 2
 ANSWER_SECONDS = 2.0
+STALL_SECONDS = 15.0  # a busy machine may be silent for so long
+_LONG_WORK_SECONDS = 60.0
 ADMIN_SHUTDOWN, DISK_FULL = "57P01", "53100"
 REJECTED = "the server rejects the password in .env"
 # The prefix of psycopg and libpq before the server's message.
@@ -60,8 +62,6 @@ def probe_startup(endpoint: Endpoint, user: str, database: str) -> StartupRespon
 
 def connection_failure(error: psycopg.Error, response: StartupResponse | None) -> Unanswered:
     """The failure of a connection attempt, from the driver's error and the server's first response."""
-    if isinstance(error, psycopg.errors.ConnectionTimeout):
-        return Unanswered(NoAnswer.SILENT, reason(error))
     if response is None:
         return Unanswered(NoAnswer.REFUSED, reason(error))
     return Unanswered(response.kind, reason(error, response.code), response.code)
@@ -181,6 +181,7 @@ def open_connection(
     *,
     name: str = "haop",
     answer_seconds: float = ANSWER_SECONDS,
+    connect_seconds: int = CONNECT_SECONDS,
     **parameters: Any,
 ) -> BoundedConnection:
     """Connect in autocommit mode; several endpoints make a multi-host connection string.
@@ -194,7 +195,7 @@ def open_connection(
         BoundedConnection.connect,
         host=",".join(e.host for e in endpoints),
         port=",".join(str(e.port) for e in endpoints),
-        connect_timeout=CONNECT_SECONDS,
+        connect_timeout=connect_seconds,
         application_name=name,
         autocommit=True,
         gssencmode="disable",
@@ -219,17 +220,19 @@ def open_connection(
 def opened(
     endpoint: Endpoint, login: Login, *, name: str = "haop", answer_seconds: float = ANSWER_SECONDS
 ) -> BoundedConnection:
-    """Connect to one server.
+    """Connect to one server. A session for long work, such as an upgrade or a restore, also waits out a slow login.
 
     Raises:
         Unanswered: the server refused the connection or did not answer.
     """
+    seconds = int(STALL_SECONDS) if answer_seconds >= _LONG_WORK_SECONDS else CONNECT_SECONDS
     for last in (False, True):
         try:
-            return open_connection(endpoint, login, name=name, answer_seconds=answer_seconds)
+            return open_connection(endpoint, login, name=name, answer_seconds=answer_seconds, connect_seconds=seconds)
+        except psycopg.errors.ConnectionTimeout as error:
+            raise Unanswered(NoAnswer.SILENT, f"no answer within {seconds} s") from error
         except psycopg.Error as error:
-            timed_out = isinstance(error, psycopg.errors.ConnectionTimeout)
-            response = None if timed_out else probe_startup(endpoint, login.user, login.database)
+            response = probe_startup(endpoint, login.user, login.database)
             # A server that was starting or had no free connection a moment ago may accept one now.
             if last or not (response and response.accepts_clients):
                 raise connection_failure(error, response) from error

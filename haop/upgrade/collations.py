@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from haop.cluster import Cluster
+from haop.engines.nodes import observe_after_stall
 from haop.errors import ConnectionFailed
 from haop.postgres.connection import connected, query
 from haop.upgrade import databases
@@ -52,5 +53,5 @@ def rebuild(cluster: Cluster, database: str, changed: Sequence[Collation], say: 
 
 
 def _primary(cluster: Cluster) -> str | None:
-    node = cluster.engine.observe().primary
+    node = observe_after_stall(cluster.engine.observe).primary
     return node.name if node else None

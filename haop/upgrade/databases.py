@@ -10,6 +10,7 @@ import psycopg
 
 from haop.agent import maintenance
 from haop.cluster import Cluster
+from haop.engines.nodes import observe_after_stall
 from haop.errors import ConnectionFailed, NoPrimary, Refused
 from haop.model.service import Endpoint
 from haop.model.settings import OF_RESULTS
@@ -143,7 +144,7 @@ def primary(cluster: Cluster, database: str = maintenance.DATABASE) -> AbstractC
 
 
 def _primary_endpoint(cluster: Cluster) -> Endpoint:
-    if not (node := cluster.engine.observe().primary):
+    if not (node := observe_after_stall(cluster.engine.observe).primary):
         raise NoPrimary("no primary", hint="haop status")
     return node.endpoint
 

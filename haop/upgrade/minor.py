@@ -263,7 +263,7 @@ def _build(cluster: Cluster, node: str, new: Build, base: lineage.Lineage | None
     if image and base:
         there = cluster.runtime.containers(node)
         image = new.image if lineage.is_built_on(there, image, base) else lineage.base_of(there, image) or image
-    with connected(cluster.runtime.endpoint(node), cluster.accounts.admin) as link:
+    with connected(cluster.runtime.endpoint(node), cluster.accounts.admin, answer_seconds=60) as link:
         number, description, bindir = link.execute(_BUILD).fetchall()[0]
     return Build(number, description, bindir, image)
 

@@ -8,6 +8,7 @@ from shlex import quote
 from haop.backup import folder
 from haop.cluster import Cluster, command_lock, limits
 from haop.engines.base import Upgradable
+from haop.engines.nodes import observe_after_stall
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
 from haop.model.hint import for_each, only_up, tablespace_removal
@@ -173,7 +174,7 @@ def _dependents(old: Cluster, target: Target, progress: Progress) -> list[Depend
 
 
 def _remedy(conversion: Conversion, error: StepFailed) -> str:
-    version, primary = conversion.target.programs.postgres, conversion.old.engine.observe().primary
+    version, primary = conversion.target.programs.postgres, observe_after_stall(conversion.old.engine.observe).primary
     if not primary or primary.name != conversion.node:
         return "the primary has changed meanwhile: repeat it once haop status is healthy"
     # A minor release may store something that only later minor releases of the next versions can restore.
@@ -189,7 +190,7 @@ def whole_primary(cluster: Cluster) -> str:
         NoPrimary: there is none.
         Refused: a node does not stream, or a command was interrupted.
     """
-    observed = cluster.engine.observe()
+    observed = observe_after_stall(cluster.engine.observe)
     if not observed.primary:
         raise NoPrimary("an upgrade needs a running primary", hint=only_up())
     if missing := [

@@ -43,7 +43,8 @@ def dry_run(haop: Haop, old: Cluster, *words: str) -> list[str]:
     before = files()
     done = when_unlocked(haop, "-C", str(old.project.root), "move", *words, "--dry-run", "--json")
     assert done.code == 0, done.err
-    assert not {path for path, _ in files().items() ^ before.items()}
+    changed = {path for path, _ in files().items() ^ before.items()}
+    assert not changed, changed
     plan = json.loads(done.out)
     assert plan["done"] is False
     return [step.split()[0] for step in plan["steps"]]

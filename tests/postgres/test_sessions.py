@@ -1,5 +1,9 @@
 """Sessions that the steps of one operation share."""
 
+import os
+import signal
+import threading
+
 import pytest
 
 from haop.cluster import Cluster
@@ -37,6 +41,20 @@ def test_terminated_or_failed_session_is_replaced(shared: Cluster) -> None:
         with pytest.raises(ConnectionFailed, match="division by zero"), members.connected("db1") as session:
             session.execute("BEGIN; SELECT 1 / 0")
         assert backend(shared) != second
+
+
+def test_only_a_session_for_long_work_waits_out_a_slow_login(shared: Cluster) -> None:
+    ((pid,),) = support.sql(shared, "db1", "SELECT split_part(pg_read_file('postmaster.pid'), chr(10), 1)::int")
+    server = shared.runtime.endpoint("db1"), shared.accounts.admin
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        with pytest.raises(ConnectionFailed, match="no answer within 2 s"):
+            connection.opened(*server)
+        threading.Timer(connection.CONNECT_SECONDS + 1, os.kill, (pid, signal.SIGCONT)).start()
+        with connection.connected(*server, answer_seconds=300) as session:
+            assert session.execute("SELECT 1").fetchall() == [(1,)]
+    finally:
+        os.kill(pid, signal.SIGCONT)
 
 
 def prepare_spare(cluster: Cluster) -> list[int]:
