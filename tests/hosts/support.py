@@ -37,7 +37,8 @@ def dry_run(haop: Haop, old: Cluster, *words: str) -> list[str]:
     """The first words of the steps of a move, whose dry run has changed no file beside the old cluster."""
 
     def files() -> dict[Path, bytes]:
-        found = (path for path in old.project.root.parent.rglob("*") if path.is_file() and path.name != "lock")
+        locks = {"lock", "acting"}  # they name their holder, which may have been killed
+        found = (path for path in old.project.root.parent.rglob("*") if path.is_file() and path.name not in locks)
         return {path: path.read_bytes() for path in found if not path.is_symlink()}
 
     before = files()
