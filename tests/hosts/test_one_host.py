@@ -115,7 +115,7 @@ def test_killed_node_starts_although_its_lock_files_name_living_processes(shop: 
 def test_a_rolling_restart_ends_healthy(haop: Haop, shop: Cluster) -> None:
     before = {node.name: node.server.started_at for node in shop.engine.observe().reachable}
     done = haop("-C", str(shop.project.root), "restart", "--rolling", "--yes")
-    assert done.code == 0, done.err
+    assert done.code == 0, done.out + done.err
     after = {node.name: node.server.started_at for node in shop.engine.observe().reachable}
     assert all(after[name] > before[name] for name in before)
     assert status.observe(shop).health is Health.HEALTHY

@@ -273,3 +273,16 @@ def test_cluster_that_was_stopped_on_purpose_says_so(shop: Cluster, haop) -> Non
     assert haop("-C", str(shop.project.root), "down").code == 0
     done = haop("-C", str(shop.project.root), "status")
     assert (done.code, "stopped on purpose, with haop down" in done.out) == (4, True), done
+
+
+def test_standby_that_waits_for_the_rest_of_a_record_has_no_lag(shared):
+    """Without a commit the primary flushes only full pages, and on an idle cluster the last commit is old."""
+    primary, standby = support.primary_of(shared), support.standby_of(shared)
+    support.sql(shared, primary, "SELECT pg_logical_emit_message(true, 'test', 'a commit')")
+
+    def waiting():
+        support.sql(shared, primary, "SELECT pg_logical_emit_message(false, 'test', repeat('x', 20000))")
+        server = shared.engine.observe().node(standby).server
+        return server if server.received_lsn > server.lsn and server.replay_wait_event == "RecoveryWalStream" else None
+
+    assert wait_until(waiting, deadline=30, pause=0.3, waiting_for="a part of a record").lag_seconds == 0

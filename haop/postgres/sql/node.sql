@@ -15,6 +15,9 @@ SELECT
     CASE
         WHEN NOT recovering THEN NULL
         WHEN pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn() THEN 0
+        -- Without a commit the primary flushes only full pages, and replay waits for the rest of the last record.
+        WHEN startup.wait_event = 'RecoveryWalStream'
+            AND mod(pg_last_wal_receive_lsn() - '0/0', current_setting('wal_block_size')::int) = 0 THEN 0
         ELSE extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp())::float8
     END AS lag_seconds,
     receiver.status AS receiver,
