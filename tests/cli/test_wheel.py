@@ -92,7 +92,8 @@ def test_an_installed_haop_runs_the_tour(source: str, folder: Path, request: pyt
     """On processes, with the PostgreSQL of the extra `local`. The git URL installs the last commit."""
     if source == "git" and not (shutil.which("git") and (CHECKOUT / ".git").exists()):
         pytest.skip("needs git and a clone")
-    url = request.getfixturevalue("wheel").as_uri() if source == "wheel" else f"git+{CHECKOUT.as_uri()}"
+    repository = CHECKOUT.as_uri().replace("file://", "git+file://localhost")  # Debian 12's pip needs a host
+    url = request.getfixturevalue("wheel").as_uri() if source == "wheel" else repository
     programs, empty = folder / "venv" / "bin", folder / "empty"
     run_checked(sys.executable, "-m", "venv", str(programs.parent), cwd=folder)
     run_checked(str(programs / "pip"), "install", "--quiet", f"haop[local] @ {url}", cwd=folder)

@@ -258,7 +258,8 @@ def test_questions_of_the_endpoint_are_not_logged(shop):
             waiting_for="a statement in the log",
         )
         assert node_behind_endpoint(shop) == primary
-        assert not [each for each in shop.runtime.logs([primary]) if "EXECUTE report" in each.message]
+        # In lower case: the error of a session that another test has terminated quotes its STATEMENT.
+        assert not [each for each in shop.runtime.logs([primary]) if "statement: EXECUTE report" in each.message]
     finally:
         support.sql(shop, primary, "ALTER SYSTEM RESET log_statement")
         support.sql(shop, primary, "SELECT pg_reload_conf()")
