@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,7 @@ from haop.cli.app import app
 from haop.docker import clients
 from haop.errors import HaopError
 from haop.postgres.binaries import installation
+from haop.system import priority
 from haop.system.clock import TIME_SCALE
 from tests import support
 from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
@@ -53,6 +55,17 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def _close_docker_clients() -> Iterator[None]:
     """As a command does at its end; tests also call haop's functions directly."""
     with clients.closing_new():
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _normal_priority() -> Iterator[None]:
+    """`haop guard run` in this process would give it real-time priority, which later tests' programs inherit.
+
+    A Docker engine with that priority starts no container on a kernel with real-time group scheduling.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(priority, "raised", lambda: nullcontext((priority.Priority(), priority.SchedulingDelay())))
         yield
 
 

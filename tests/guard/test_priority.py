@@ -14,6 +14,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.guard import process
 from haop.guard.loop import Guard
+from haop.project import load
 from haop.system import priority
 from haop.system.waiting import wait_until
 from tests import support
@@ -99,3 +100,12 @@ def test_no_failover_on_timeout_while_machine_is_overloaded(shop: Cluster, monke
             until.set()
             thread.join()
     process.ensure(shop.project)
+
+
+@pytest.mark.quick
+def test_guard_run_in_the_test_process_leaves_its_priority(haop: Haop, folder: Path) -> None:
+    before = priority_of(os.getpid())
+    haop("init", "shop", "--runtime", "local")
+    with process.hold_lock(load(folder / "shop")):
+        assert "a guard is already running" in haop("-C", "shop", "guard", "run").err
+    assert priority_of(os.getpid()) == before

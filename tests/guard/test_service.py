@@ -120,7 +120,7 @@ def test_all_guard_commands_work_for_the_service(served, haop):
     shown = json.loads(haop(*at, "status", "--json").out)
     assert (shown["service"], shown["at_boot"]) == (True, "docker")
     assert "nothing to install" in haop(*at, "install").out
-    assert stacks.haop_subprocess(served.project.root, "guard", "run").code == 2  # it raises its priority for good
+    assert stacks.haop_subprocess(served.project.root, "guard", "run").code == 2
     assert haop(*at, "pause").code == 0
     wait_until(lambda: "paused" in process.last_status(served.project)["doing"], deadline=30, waiting_for="the pause")
     assert haop(*at, "resume").code == haop(*at, "stop").code == 0
