@@ -546,7 +546,8 @@ def connect_as(
     cluster: Cluster, node: str, user: str, password: str, database: str = "postgres"
 ) -> "psycopg.Connection[tuple[object, ...]]":
     login = Login(user=user, password=password, database=database, ca=cluster.accounts.admin.ca)
-    return support.connect(cluster, node, login)
+    endpoint = cluster.runtime.endpoint(node)  # `support.connect` avoids haop's own database
+    return psycopg.connect(host=endpoint.host, port=endpoint.port, autocommit=True, **login.parameters())
 
 
 def log_entries(haop: Haop, *options: str) -> list[dict[str, str]]:
