@@ -25,6 +25,7 @@ from tests.guard.conftest import await_watching
 from tests.releases.versions import (
     CURRENT,
     FIRST,
+    FOURTH,
     LAST,
     SECOND,
     THIRD,
@@ -133,6 +134,7 @@ def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
         pytest.param("local", LAST, marks=pytest.mark.core),
         ("compose", FIRST),
         ("compose", THIRD),  # the last release without an applied copy
+        ("compose", FOURTH),
         ("compose", LAST),
         ("hosts", LAST),
     ],
@@ -169,7 +171,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
 
         if (runtime, commit) == ("compose", THIRD):
             assert_lost_folder_is_reported(old, project)
-        if runtime == "compose" and commit != LAST:
+        if runtime == "compose" and commit in {FIRST, THIRD}:
             move_to_applied_copy(project)
         if commit == FIRST:
             (repository := project.with_name("backups")).mkdir()
@@ -188,7 +190,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
         assert rows(project) == [*range(1, 21)]
 
 
-@pytest.mark.parametrize("commit", [THIRD, LAST])  # without and with an applied copy
+@pytest.mark.parametrize("commit", [THIRD, FOURTH, LAST])  # each stores an adoption differently
 def test_an_adopted_stack_works_before_and_after_its_first_up(commit, folder):
     with released(commit) as old, Stack(folder, 17, *SHOP).running() as stack:
         old.run(folder, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
