@@ -1,13 +1,15 @@
 """Keeps a command in a copy of the project's folder from deleting or replacing the original's data and backups."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from haop.backup.config import Archive
+from haop.cli.dialogue import Terminal
 from haop.cluster import Cluster
-from haop.errors import Refused
+from haop.errors import BadConfiguration, Refused
 from haop.project import Project, load, own_folder, peek, replacement
 from haop.project.record_file import Damaged
 
@@ -34,6 +36,7 @@ _HARMLESS_WITH = ("dry_run", "check", "serve")
 _ERASE_ORIGINS = {"up", "down", "restart", "render", "upgrade"}
 _APPLY = {"up", "restart", "drill heal"}
 _START_NODES = {*_APPLY, "switchover", "failover", "drill alert"}
+_USE_THE_NODES = {*_START_NODES, "down", "dsn", "psql"}
 
 
 def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> Path | None:
@@ -58,6 +61,27 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
             "Only if this folder is the original's next release, and may delete its data: haop join --take-over",
         )
     return own
+
+
+def warn_of_copy(project: Project, command: str) -> None:
+    """Say that a command which is allowed in a copy acts on the original: the operator may take it for staging."""
+    if command not in _USE_THE_NODES:
+        return
+    with suppress(BadConfiguration, Damaged, OSError):
+        if (own := own_folder.find(project)) and own != project.root and _leads_to(own, project):
+            Terminal().warn(
+                f"this folder is a copy of {own}, so haop {command} uses that cluster and its data",
+                f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
+                "If this folder is the original's next release: haop join --take-over",
+            )
+
+
+def _leads_to(own: Path, project: Project) -> bool:
+    """Whether the project has the nodes or the ports of that folder; a copy may share only the backups."""
+    if own_folder.has_same_nodes(project, own):
+        return True
+    original = peek(own)
+    return bool(original and {node.port for node in original.spec.nodes} & {node.port for node in project.spec.nodes})
 
 
 def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:

@@ -49,7 +49,7 @@ def open_cluster(
     Raises:
         Refused: another haop command, or the guard, is changing the cluster.
     """
-    from haop.cli.copies import require_own_folder
+    from haop.cli.copies import require_own_folder, warn_of_copy
     from haop.cluster import Cluster, command_lock
     from haop.project import migration
 
@@ -59,6 +59,7 @@ def open_cluster(
     _require_allowed(ctx, wanted.project, changing)
     cluster = Cluster.of(wanted.project)
     own_folder = require_own_folder(cluster, _command(ctx), ctx.params)
+    warn_of_copy(cluster.project, _command(ctx))
     if _command(ctx) in _STEER_THE_GUARD:
         migration.run(cluster.project)
     if not changing:

@@ -64,6 +64,15 @@ def test_destructive_commands_are_refused_in_a_copy(shop):
         assert_refused(copy, shop, command)
 
 
+@pytest.mark.parametrize("command", ["psql", "dsn", "down"])
+def test_a_command_in_a_copy_says_that_it_uses_the_original(shop, haop, command):
+    copy = copy_of(shop)
+    assert f"is a copy of {shop}, so haop {command} uses that cluster" in haop("-C", str(copy), command).err
+    assert "is a copy" not in haop("-C", "shop", command).err
+    assert haop("-C", str(copy), "join", "--take-over").code == 0
+    assert "is a copy" not in haop("-C", str(copy), command).err
+
+
 def test_the_own_folder_may_be_renamed_moved_or_reached_by_a_link(shop, folder, haop):
     copy, renamed = copy_of(shop), shop.rename(folder / "renamed")
     edit(renamed / ".env", "^", "# edited\n")
