@@ -100,6 +100,8 @@ def test_both_histories_stay_restorable(runtime, haop, store):  # noqa: F811
         assert "PostgreSQL 15" in refused.err
         command = " ".join(refused.err[refused.err.index("haop copy") :].split())
         assert rows_of_copy(haop, new, command) == (15, {*range(1, 21)})
+        verified = haop(*where, "backup", "verify")
+        assert (verified.code, f"were not read: {before['line']}" in verified.err) == (0, True), verified
         refused = haop(*where, "copy", "../wrong", "--line", before["line"], "--first-port", str(support.free_ports(3)))
         assert (refused.code, "add --postgres 15" in " ".join(refused.err.split())) == (2, True)
 

@@ -105,6 +105,9 @@ def verify(
 
     cluster = open_cluster(ctx)
     verified, problems = commands.verify(cluster, ids or (), Terminal())
+    if not ids and (former := commands.contents(cluster).former):
+        hint = "to test them, restore a copy; the command is at the end of: haop backup list"
+        Terminal().warn(f"the backups from before an upgrade were not read: {', '.join(former)}", hint)
     for problem in problems:
         Terminal().remark(problem, "red")
     if problems:
