@@ -106,6 +106,15 @@ def _durability(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[F
             message=f"synchronous_commit is {value} on {node}: {danger}",
             hint=setting_hint(spec, node, server, "synchronous_commit"),
         )
+    if sync and not server.in_recovery and (roles := server.asynchronous_roles):
+        yield Finding(
+            code="commit-not-durable",
+            severity=Severity.WARNING,  # it may be meant, as for a queue
+            node=node,
+            message=f"synchronous_commit is off or local for {', '.join(roles)}: "
+            "a failover can lose these commits without a report",
+            hint=superuser_sql(*(f"ALTER {role} RESET synchronous_commit" for role in roles)),
+        )
 
 
 def _replication(spec: ClusterSpec, node: str, server: ServerFacts, primary: ServerFacts | None) -> Iterator[Finding]:

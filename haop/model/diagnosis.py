@@ -51,6 +51,8 @@ class ServerFacts:
     databases: Mapping[str, str] = field(default_factory=dict)  # name to owner
     # Role to the privilege that gives it access to the files of the server.
     privileges: Mapping[str, str] = field(default_factory=dict)
+    # Where ALTER ROLE or ALTER DATABASE lets commits wait for no standby, as SQL: "ROLE ALL IN DATABASE shop".
+    asynchronous_roles: tuple[str, ...] = ()
     bootstrap_role: str = "postgres"  # the superuser that initdb has created
     search_path: str | None = None  # set on the application's database
     definers: tuple[str, ...] = ()  # SECURITY DEFINER functions of a superuser without a search_path

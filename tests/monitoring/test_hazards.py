@@ -1,6 +1,8 @@
 """Errors that `haop doctor` finds in a real server reach the notifier, and end only when they are repaired."""
 
+import shlex
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
@@ -9,6 +11,7 @@ import pytest
 from haop.cluster import hazards
 from haop.docker.examination import parse_data_directory
 from haop.errors import ConnectionFailed
+from haop.model.config.spec import Durability
 from haop.monitoring.alerts import OTHER, alert_of
 from haop.monitoring.snapshot import Sampler
 from haop.postgres import examine
@@ -26,7 +29,13 @@ def observe(sampler):
     return {each.code for each in seen.findings if alert_of(each) is OTHER}, seen.complete
 
 
-def test_hazards_raise_alerts_until_they_are_repaired(folder):
+def found_with(cluster, durability):
+    """The primary's hazards, if the cluster had that durability."""
+    server = examine.server(cluster.runtime.endpoint("db1"), cluster.accounts.admin, "shop")
+    return [*hazards.of_servers(replace(cluster.project.spec, durability=durability), {"db1": server}, "db1")]
+
+
+def test_hazards_raise_alerts_until_they_are_repaired(folder, haop):
     made = support.make_project(folder / "shop", postgres=require(15, "local"), parameters={"fsync": "on"})
     with support.running(made) as shop, closing(Sampler(shop)) as sampler:
 
@@ -59,6 +68,15 @@ def test_hazards_raise_alerts_until_they_are_repaired(folder):
         rules.write_text(valid)
         on_primary("ALTER SYSTEM RESET fsync", "SELECT pg_reload_conf()", "DROP DATABASE sorted")
         wait_until(lambda: observe(sampler) == (set(), True), deadline=30, waiting_for="the repair")
+
+        on_primary(
+            "ALTER DATABASE shop SET synchronous_commit = false", "ALTER ROLE shop SET synchronous_commit = local"
+        )
+        assert found_with(shop, Durability.ASYNC) == []
+        (finding,) = found_with(shop, Durability.SYNC)
+        assert "for ROLE ALL IN DATABASE shop, ROLE shop:" in finding.message
+        assert haop("-C", "shop", *shlex.split(finding.hint)[1:]).code == 0
+        assert found_with(shop, Durability.SYNC) == []
 
 
 @pytest.mark.quick

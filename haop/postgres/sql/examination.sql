@@ -23,6 +23,11 @@ SELECT
                 'pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files'))
             AND pg_has_role(pg_roles.oid, granted.oid, 'MEMBER')) END AS privilege) AS role_privilege
         WHERE rolcanlogin AND privilege IS NOT NULL) AS privileges,
+    ARRAY(SELECT concat_ws(' ', 'ROLE', coalesce(quote_ident(rolname), 'ALL'), 'IN DATABASE ' || quote_ident(datname))
+        FROM pg_db_role_setting
+        LEFT JOIN pg_roles ON pg_roles.oid = setrole
+        LEFT JOIN pg_database ON pg_database.oid = setdatabase, unnest(setconfig) AS setting
+        WHERE setting ~* '^synchronous_commit=(off|false|no|0|local)$' ORDER BY 1) AS asynchronous_roles,
     pg_get_userbyid(10) AS bootstrap_role,
     (SELECT jsonb_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database) AS databases,
     (SELECT coalesce(array_agg(datname::text ORDER BY datname), '{}') FROM pg_database
