@@ -17,7 +17,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.spec import slot_of
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.move import services
+from haop.move import image, services
 from haop.move.checks import primary_of, require_destination, require_target
 from haop.move.stage import Stage, stage_of
 from haop.operations import outage, render, status, up
@@ -190,6 +190,7 @@ def _hand_over(
     require_target(new, endpoint)
     if stage_of(old.project, new.project) is Stage.COPYING:
         _stop_edited_copy(new, progress)
+    image.keep_settings(old, primary)
     with runtime.reverse_tunnel(endpoint) as reachable:
         moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write_stack(new, progress, is_urgent=True)  # a cluster that has moved refuses `haop render`

@@ -10,6 +10,12 @@ from haop.model.config.spec import node_image
 from haop.runtimes.compose import preflight
 from haop.system.progress import Progress
 
+# As in hosts/initdb.sh.j2: the last line would include the file that includes this one.
+_KEEP_SETTINGS = """
+cd "$PGDATA"
+if [ -f haop-image.conf ]; then sed '1d; $d' haop-image.conf >haop-initial.conf; fi
+"""
+
 
 def require_usable(old: Cluster) -> None:
     """Refuse, before anything is written, an image of this machine to which Patroni cannot be added.
@@ -57,3 +63,9 @@ def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
                 with progress.step(f"give {host.name} the image {image}") as report:
                     is_published = "@" in image or registry.pullable_digest(here.client, image, image)
                     registry.transfer(image, image if is_published else None, here, there, report)
+
+
+def keep_settings(old: Cluster, primary: str) -> None:
+    """Write the settings of the image and its init scripts to the file that Patroni's nodes read; clones copy it."""
+    if old.deployment.has_service_network:
+        old.runtime.containers(primary).execute(primary, "sh", "-euc", _KEEP_SETTINGS)
