@@ -10,11 +10,13 @@ from haop.drills.catalogue import require_known
 from haop.drills.run import DrillRun, Plan
 from haop.drills.series import Suite
 from haop.errors import HaopError, Refused
+from haop.model.finding import Finding
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, seconds
-from haop.operations import heal
+from haop.operations import heal, switchover
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
+from haop.unreplicated import unlogged
 
 if TYPE_CHECKING:
     from haop.drills.report import Report
@@ -45,6 +47,8 @@ def confirm(cluster: Cluster, plan: Plan, max_outage: str, operator: Operator) -
     first = DrillRun(cluster, plan.drills[0], operator, plan.options)
     first.require_steady_state()
     _announce(cluster, plan, first, max_outage, operator)
+    for finding in _losses(cluster, plan):
+        operator.warn(finding.message, finding.hint)
     if not operator.assumes_yes:
         clients = preflight.connected_clients(cluster, first.ledger.old_primary)
         operator.confirm_name(f"{_question(cluster, plan, first)}\n{clients}", cluster.project.spec.name)
@@ -79,6 +83,16 @@ def _announce(cluster: Cluster, plan: Plan, first: DrillRun, max_outage: str, op
     if band and first.options.max_outage_seconds < band[-1]:
         limit = f"--max-outage {max_outage} may end the drill before a standby takes over"
         operator.announce(f"{limit}: that takes {seconds(band[0])} to {seconds(band[-1])} here")
+
+
+def _losses(cluster: Cluster, plan: Plan) -> list[Finding]:
+    """What the drills cost the application, although they pass: the ledger has only the test clients' rows."""
+    if not any(drill.crashes_primary for drill in plan.drills):
+        promotes = any(drill.fails_over or drill.moves_primary for drill in plan.drills)
+        return switchover.losses(cluster) if promotes else []
+    of_crash = unlogged.warnings(cluster, "after a crash")
+    named = {finding.code for finding in of_crash}
+    return of_crash + [finding for finding in switchover.losses(cluster) if finding.code not in named]
 
 
 def _question(cluster: Cluster, plan: Plan, first: DrillRun) -> str:

@@ -135,7 +135,7 @@ def _tell(planned: Plan, operator: Operator) -> None:
         operator.announce(f"{planned.target} differs from {planned.source}:")
         operator.tell(planned.differences)
     for warning in planned.warnings:
-        operator.caution(warning)
+        operator.warn(warning)
 
 
 def _locked(cluster: Cluster) -> AbstractContextManager[None]:

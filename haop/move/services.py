@@ -16,6 +16,7 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Kind, Service, State
 from haop.monitoring.config import notifiers, service_name
 from haop.pooler.config import poolers
+from haop.project import Project, moved
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.progress import Progress
@@ -131,6 +132,11 @@ def begin_offsite_line(old: Cluster, new: Cluster) -> None:
     both_upload = all(Offsite.name in each.project.spec.sidecars for each in (old, new))
     if both_upload and _repository(old.project.spec) != _repository(new.project.spec):
         ending.begin_offsite_line(new)
+
+
+def left_behind(project: Project) -> list[str]:
+    """The services that keep running in the project of a cluster that has moved."""
+    return sorted(_STAYING & project.spec.sidecars.keys()) if moved.departure(project) else []
 
 
 def stop(cluster: Cluster) -> None:

@@ -4,7 +4,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import features, planned_stop, prepare_switchover
 from haop.engines.base import EventCallback, Switch
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.model.finding import Finding
+from haop.model.finding import Finding, Severity
 from haop.operations import outage, status
 from haop.system.progress import Progress
 
@@ -38,6 +38,16 @@ def warnings_of_restart(cluster: Cluster) -> list[Finding]:
     except HaopError:
         return []
     return warnings(cluster, chosen)
+
+
+def losses(cluster: Cluster, to: str | None = None) -> list[Finding]:
+    """What the next primary will lack, for a command that promotes `to`, or any standby; without the mere notes."""
+    if to:
+        primary = cluster.engine.observe().primary
+        found = warnings(cluster, Switch(primary.name, to)) if primary and primary.name != to else []
+    else:
+        found = warnings_of_restart(cluster)
+    return [finding for finding in found if finding.severity is not Severity.INFO]
 
 
 def execute(

@@ -46,22 +46,28 @@ def for_doctor(spec: ClusterSpec, found: Survey) -> Iterator[Finding]:
         )
 
 
-def _of_any_promotion(found: Survey) -> Iterator[Finding]:
+def unlogged(found: Survey, when: str) -> Iterator[Finding]:
+    """The findings about unlogged tables and sequences; `when` says where or when they are reset."""
     objects = found.objects
     if names := objects.get("unlogged table"):
         yield Finding(
             code="unlogged-table",
             severity=Severity.WARNING,
-            message=f"unlogged tables are empty on a new primary: {_listed(names)}",
+            message=f"unlogged tables are empty {when}: {_listed(names)}",
             hint="if their rows are needed: " + _commands("ALTER TABLE {} SET LOGGED", names),
         )
     if names := objects.get("unlogged sequence"):
         yield Finding(
             code="unlogged-sequence",
             severity=Severity.WARNING,
-            message=f"unlogged sequences repeat their values on a new primary: {_listed(names)}",
+            message=f"unlogged sequences repeat their values {when}: {_listed(names)}",
             hint=_commands("ALTER SEQUENCE {} SET LOGGED", names),
         )
+
+
+def _of_any_promotion(found: Survey) -> Iterator[Finding]:
+    objects = found.objects
+    yield from unlogged(found, "on a new primary")
     for standby in found.standbys:
         yield from _files(found, standby)
     yield from _jobs(found)

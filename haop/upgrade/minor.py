@@ -12,7 +12,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import version
-from haop.operations import render, restart, status, up, wishes
+from haop.operations import render, restart, status, switchover, up, wishes
 from haop.postgres.connection import connected
 from haop.project import config_file, relation
 from haop.project.audit import audited
@@ -54,6 +54,7 @@ class Plan:
     outdated: Mapping[str, Build]  # the nodes to restart, with what they run
     changed: Sequence[tuple[Collation, str | None]]  # collations whose indexes must be rebuilt, with their new version
     is_configured: bool  # whether haop.toml and the tags name the new programs
+    losses: Sequence[str] = ()  # what the new primary lacks after the switchover
 
     @property
     def is_empty(self) -> bool:
@@ -71,6 +72,7 @@ class Plan:
     @property
     def warnings(self) -> list[str]:
         return [
+            *self.losses,
             *([self.image.remark] if self.image and self.image.remark else []),
             *(
                 f"the table {table} of the database {use.database} is partitioned by ranges of text: "
@@ -188,6 +190,8 @@ def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
         raise image.failure
     if found.outdated and (problem := status.blocking_finding(cluster, status.observe(cluster))):
         raise NoPrimary(f"upgrade not started: {problem.message}", hint=problem.hint)
+    if primary in found.outdated:
+        return replace(found, losses=[f"{each.message}; {each.hint}" for each in switchover.losses(cluster)])
     return found
 
 

@@ -60,7 +60,7 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         stack.file.write_text(
             before.replace("work_mem=8MB", "work_mem=9MB").replace("restart: always", "shm_size: 128m")
         )
-        assert haop("down").code == 0
+        assert ((done := haop("down")).code, "a prune of volumes" in done.err) == (0, True), done
         stack.compose("down", "--volumes", "--timeout", "1")
         absent = haop("up")
         assert (absent.code, "docker compose up --detach db" in absent.out) == (3, True), absent
@@ -78,8 +78,10 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         assert (done := haop("status")).code == 0, done
 
         older = shutil.copytree(stack.project, folder / "backup" / "older", symlinks=True)
-        undone = haop("adopt", "--undo", "--yes")
-        assert undone.code == 0, undone
+        stack.sql("CREATE UNLOGGED TABLE baskets AS SELECT 1 AS id")
+        assert (undone := haop("adopt", "--undo", "--yes")).code == 0, undone
+        assert "unlogged tables are empty on a new primary: postgres.public.baskets" in undone.err
+        assert stack.sql("SELECT count(*) FROM baskets") == "0"
         assert stack.sql("SELECT count(*), current_setting('work_mem') FROM orders") == "1002|9MB"
         assert stack.sql("SELECT count(*) FROM pg_replication_slots") == "0"
         assert stack.sql("SELECT string_agg(rolname, ' ') FROM pg_roles WHERE rolname !~ '^pg_'") == "postgres"

@@ -1,4 +1,4 @@
-"""Backups and the offsite copy go on after `haop move`."""
+"""What goes on after `haop move`, such as the backups; and that haop names what does not."""
 
 import json
 
@@ -6,7 +6,9 @@ import pytest
 
 from haop.backup import commands
 from haop.backup.choice import Target
+from haop.cluster import Cluster
 from haop.model.service import State
+from haop.project import load, toml_text
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
@@ -45,3 +47,30 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
             assert [(each["kind"], each["table"]) for each in changes] == [("dropped", "ledger")]
             sync_offsite(new)
             assert newest in {each.id for line in commands.offsite_contents(new) for each in line.repository.backups}
+
+
+def test_move_keeps_the_settings_of_init_scripts_and_names_what_is_lost(haop, folder):
+    require_compose()
+    made = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES, redis=True)
+    config, scripts = made.project.root / "haop.toml", made.project.root / "init"
+    scripts.mkdir()
+    (scripts / "1.sh").write_text('echo "shared_preload_libraries = auto_explain" >>"$PGDATA/postgresql.conf"\n')
+    config.write_text(toml_text.with_table(config.read_text(), "compose", {"init_scripts": "init"}))
+    with support.running(Cluster.of(load(made.project.root))) as old, move_target(old, folder / "new") as new:
+        support.sql(old, "db1", "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id")
+        done = haop("-C", "old", "move", "new", "--yes")
+        assert done.code == 0, done
+        for node in new.project.spec.nodes:
+            assert support.sql(new, node.name, "SHOW shared_preload_libraries") == [("auto_explain",)]
+        assert "unlogged tables are empty after the move: postgres.public.baskets" in done.err
+        assert support.sql(new, support.primary_of(new), "TABLE public.baskets") == []
+
+        unconfirmed = haop("-C", "old", "down", "--volumes")
+        assert (unconfirmed.code, "have not moved, with their data: redis" in unconfirmed.err) == (2, True), unconfirmed
+
+        support.sql(new, support.primary_of(new), "INSERT INTO public.baskets VALUES (2)")
+        assert haop("-C", "new", "restart", "--yes").code == 0
+        assert support.sql(new, support.primary_of(new), "TABLE public.baskets") == [(2,)]
+        assert "empty after the next start: postgres.public.baskets" in haop("-C", "new", "down").err
+        assert (done := haop("-C", "new", "up")).code == 0, done
+        assert support.sql(new, support.primary_of(new), "TABLE public.baskets") == []

@@ -144,6 +144,7 @@ class Switched:
     dry_run: str = ""
     stderr: str = ""
     restart: str = ""  # a rolling restart that is not confirmed
+    drills: dict[str, str] = field(default_factory=dict)  # by name; none is confirmed
     doctor: tuple[Finding, ...] = ()
 
 
@@ -205,6 +206,10 @@ def switched() -> Iterator[Switched]:
             seen.doctor = examine(cluster.project).findings
         seen.plan, seen.dry_run = plan(cluster), haop(cluster, "switchover", "--dry-run").stdout
         seen.restart = CliRunner().invoke(app, ["-C", str(cluster.project.root), "restart", "--rolling"]).stderr
+        seen.drills = {
+            name: CliRunner().invoke(app, ["-C", str(cluster.project.root), "drill", "run", name]).stderr
+            for name in ("kill", "switchover", "power-cut", "standby")
+        }
         seen.stderr = haop(cluster, "switchover", "--yes").stderr
         publisher.execute("INSERT INTO news VALUES (3)")
         yield seen
@@ -225,6 +230,19 @@ def test_each_member_is_kept_restored_or_named(switched: Switched, member: Membe
         assert message in switched.stderr
         assert message in switched.restart
         assert any(it.code == member.code and member.words in it.message for it in switched.doctor)
+
+
+def test_drills_name_what_the_application_loses_before_they_ask(switched: Switched) -> None:
+    assert all("to confirm: --yes" in text for text in switched.drills.values()), switched.drills
+    for name, when in (
+        ("kill", "on a new primary"),
+        ("switchover", "on a new primary"),
+        ("power-cut", "after a crash"),
+    ):
+        text = switched.drills[name]
+        assert f"unlogged sequences repeat their values {when}: shop.public.ticket" in text
+        assert (text.count("shop.public.cache"), "barman" in text, "LISTEN" in text) == (1, True, False)
+    assert "warning" not in switched.drills["standby"]
 
 
 def test_only_what_the_databases_have_is_named(switched: Switched) -> None:

@@ -220,7 +220,9 @@ def test_other_programs_on_processes():
             source = subprocess.check_output((bindir / "pg_config", option), text=True).strip()
             (link := folder / source.lstrip("/")).parent.mkdir(parents=True, exist_ok=True)
             link.symlink_to(source)
+        sql(cluster, "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id")
         checked = upgrade(cluster, "--to", "15", "--bindir", str(copy), "--check")
+        assert "unlogged tables are empty on a new primary: shop.public.baskets" in str(checked["warnings"])
         assert checked["plan"]["restart"] == ["db1", "db2"]
         assert_public_keys("upgrade", checked)
         assert starts(cluster) == before

@@ -215,6 +215,7 @@ def _ask_to_stop_with_stack() -> bool:
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop.adoption import request, undo
     from haop.cli.output import adopt as results
+    from haop.operations import switchover
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
     root, name = cluster.project.root, cluster.project.spec.name
@@ -225,6 +226,10 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
         record.require_named(container)
     lost, kept = undo.lost_writes(cluster, record), undo.kept_data(cluster, record)
     show(results.undo_plan(cluster.project, record, lost), as_json)
+    if record.moved and not (record.released or lost):
+        for finding in switchover.losses(cluster, "db1"):
+            message = f"the undo switches over to db1; {finding.message}"
+            terminal.warn(message, finding.hint and with_folder(finding.hint, haop))
     if not dry_run:
         losing = ", and lose these writes" if lost else ""
         terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")

@@ -101,10 +101,13 @@ def up(
     if from_backup:
         from haop.backup.request import up_from_backup
         from haop.cli.output import restore
+        from haop.unreplicated import unlogged
 
         cluster, assessment = up_from_backup(
             cluster, request, terminal, lambda recovery: show(restore.recovered(recovery, err=as_json)), prune=prune
         )
+        for finding in unlogged.warnings(cluster, "after a restore"):
+            terminal.warn(finding.message)
     else:
         images.before_plan(cluster, terminal)
         assessment = operation(cluster, terminal, terminal.consent, prune=prune, accept_loss=accept_loss)
@@ -165,10 +168,19 @@ def down(
     """
     from haop.cli.output.cluster import stopped
     from haop.operations import down as operation
+    from haop.unreplicated import unlogged
 
     cluster, terminal = open_cluster(ctx, changing="down"), Terminal(yes)
     if volumes:
+        from haop.move.services import left_behind
+
+        if names := left_behind(cluster.project):
+            message = f"this also deletes the services that have not moved, with their data: {', '.join(names)}"
+            terminal.warn(message, "if your application uses them, first move them into a Compose file of your own")
         terminal.confirm(operation.deletion_question(cluster.project))
+    elif cluster.project.spec.hosts:  # Patroni starts each server in recovery
+        for finding in unlogged.warnings(cluster, "after the next start"):
+            terminal.warn(finding.message)
     services = operation.down(
         cluster, terminal, volumes=volumes, report=lambda path: terminal.remark(f"deleting {path}", "dim")
     )

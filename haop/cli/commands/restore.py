@@ -164,6 +164,7 @@ def copy(
     from haop.backup.request import start_copy
     from haop.cli.output import restore as results
     from haop.operations.init import InitOptions
+    from haop.unreplicated import unlogged
 
     request = restore_options.request(to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes)
     bindir = str(pg_bindir.resolve()) if pg_bindir else None
@@ -172,6 +173,7 @@ def copy(
     source = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     cluster, recovery = operation.create(source, where, options, request, Terminal(), offsite=offsite)
     assessment = start_copy(source, cluster, Terminal())
+    _warn([finding.message for finding in unlogged.warnings(cluster, "in the copy")])
     show(results.recovered(recovery, err=as_json))
     show(results.copied(cluster, assessment), as_json)
 
@@ -188,9 +190,11 @@ def _listing_command(tables: Sequence[str], database: str | None) -> str:
 def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool, dry_run: bool, yes: bool) -> None:
     from haop.backup import request, restore
     from haop.cli.output import restore as results
+    from haop.unreplicated import unlogged
 
     plan = restore.plan(cluster, target, Terminal(), accept_loss=accept_loss)
     shown = _warn(plan.recovery.remarks)
+    _warn([finding.message for finding in unlogged.warnings(cluster, "after a restore")])
     if dry_run:
         show(f"plan: {plan}")
         return

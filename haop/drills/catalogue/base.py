@@ -24,6 +24,7 @@ class Drill(ABC):
     stops_all_nodes: ClassVar[bool] = False  # whether all nodes go down, so that reads fail too
     loses_host: ClassVar[bool] = False  # whether, over several hosts, the target's whole host fails or is cut off
     moves_primary: ClassVar[bool] = False  # whether the drill performs a switchover
+    crashes_primary: ClassVar[bool] = False  # whether the primary crashes, and may recover in place of a failover
     on_standby: ClassVar[bool] = False  # whether it breaks a standby instead of the primary
     keeps_standbys: ClassVar[bool] = False  # whether every standby keeps streaming
     reconnects: ClassVar[bool] = False  # whether each write needs a new connection, as in an application without a pool

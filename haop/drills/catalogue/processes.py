@@ -58,6 +58,7 @@ class Crash(Drill):
     does = "ends the primary's server from within its container; Docker's restart policy restarts it"
     rehearses = "a crash of PostgreSQL itself"
     expects = "one primary: the guard is quicker than Docker; without a guard, the old one is back after some seconds"
+    crashes_primary = True
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Processes have no restart policy."""
@@ -103,6 +104,7 @@ class OutOfMemory(Drill):
     expects = (
         "PostgreSQL ends all sessions and restarts by itself; no standby is promoted before the third time in a minute"
     )
+    crashes_primary = True
     witnesses = (Source.OBSERVER,)
 
     def inject(self, stage: Stage) -> None:
@@ -117,6 +119,7 @@ class PowerCut(Drill):
     rehearses = "a power cut or a crash of the machine that all nodes run on"
     expects = "one primary is back, the old one or a standby with all of its WAL; no acknowledged write is lost"
     stops_all_nodes = True
+    crashes_primary = True
 
     def inject(self, stage: Stage) -> None:
         """Kill all nodes, the primary first."""
@@ -155,6 +158,7 @@ class StartedByHand(Drill):
     does = "kills the primary, and starts it again at once, as an operator would"
     rehearses = "`docker start` in a hurry, a restart policy, a second administrator"
     expects = "one primary, old or new; never two, and no write is lost"
+    crashes_primary = True
 
     def inject(self, stage: Stage) -> None:
         stage.cluster.runtime.kill(stage.target)

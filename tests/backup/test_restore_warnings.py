@@ -1,0 +1,23 @@
+"""Each restore of a whole cluster names what the operator would not expect of the restored data."""
+
+from tests import support
+from tests.backup.support import archived, await_archived, cleaned_up, take_backup
+
+
+def test_restores_name_the_unlogged_tables_that_they_leave_empty(runtime, haop, folder):
+    with archived(runtime, more="times = []\naccept_same_disk = true") as shop:
+        where = ("-C", str(shop.project.root))
+        support.sql(shop, "db1", "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id", database="shop")
+        take_backup(shop)
+        await_archived(shop)
+        warning = "unlogged tables are empty after a restore: shop.public.baskets"
+        assert warning in haop(*where, "restore", "--latest", "--dry-run").err
+
+        done = haop(*where, "copy", str(folder / "staging"), f"--first-port={support.free_ports(2)}")
+        with cleaned_up(folder / "staging"):
+            assert (done.code, "empty in the copy: shop.public.baskets" in done.err) == (0, True), done
+
+        assert haop(*where, "down", "--volumes", "--yes").code == 0
+        done = haop(*where, "up", "--from-backup", "--yes")
+        assert (done.code, warning in done.err) == (0, True), done
+        assert support.sql(shop, "db1", "TABLE public.baskets", database="shop") == []
