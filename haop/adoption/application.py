@@ -15,6 +15,7 @@ from haop.system import state_file
 from haop.system.programs import run
 
 _SECONDS = 600.0  # an image may have to be pulled or built
+_KEEP_IMAGES = ("--pull=missing",)  # in place of a pull_policy that pulls or builds at each start
 # A second container of the service cannot have these.
 _UNIQUE = ("ports", "container_name", "mac_address", "depends_on", "links", "post_start", "pre_stop")
 
@@ -59,14 +60,14 @@ def service_names(project: ComposeProject) -> list[str]:
     return sorted(_compose(project, "--profile", "*", "config", "--services").split())
 
 
-def create(project: ComposeProject, *names: str) -> None:
+def create(project: ComposeProject, *names: str, keeps_images: bool = False) -> None:
     """Replace the containers of these services, if their configuration has changed; do not start them."""
-    _compose(project, "up", "--no-start", "--no-deps", *names)
+    _compose(project, "up", "--no-start", "--no-deps", *_KEEP_IMAGES * keeps_images, *names)
 
 
-def start(project: ComposeProject, *names: str) -> None:
+def start(project: ComposeProject, *names: str, keeps_images: bool = False) -> None:
     """Start only these services, in their order; Compose recreates a container if its configuration has changed."""
-    _compose(project, "up", "--detach", "--no-deps", *names)
+    _compose(project, "up", "--detach", "--no-deps", *_KEEP_IMAGES * keeps_images, *names)
 
 
 def run_beside(override: Override, container: str, private: Path, variables: Mapping[str, str] | None = None) -> None:

@@ -15,6 +15,7 @@ from haop.docker import helpers, temporary
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.docker.volumes import INTERNAL
+from haop.errors import HaopError
 
 _WORKER, _VERSION = "io.haop.worker", "io.haop.worker-version"
 _LOW_PRIORITY = ("nice", "-n", "19", "ionice", "--ignore", "--class", "best-effort", "--classdata", "7")
@@ -134,6 +135,19 @@ def has_folder(containers: Containers, image: str, path: str) -> bool:
             if error.status_code != HTTPStatus.BAD_REQUEST:
                 raise
     return False
+
+
+def create_private_folder(containers: Containers, image: str, path: str, user: int, group: int) -> None:
+    """Create a folder with mode 700 on Docker's machine, also where only root may."""
+    host = {"binds": [f"{path}:/folder"], "cap_drop": ["ALL"], "cap_add": ["CHOWN"], "security_opt": ["label=disable"]}
+    argv = ("sh", "-c", f"chmod 700 /folder && chown {user}:{group} /folder")
+    with (
+        translate_errors(f"create {path}"),
+        temporary.container(containers.client, image, argv, host, user="0") as made,
+    ):
+        code, output = temporary.run(containers.client, made)
+    if code:
+        raise HaopError(f"cannot create {path}: {output}", hint="create it with mode 700, and repeat the command")
 
 
 def _read_only(folders: Mapping[str, str]) -> list[Mount]:

@@ -14,6 +14,7 @@ from haop.docker.engine import connect, translate_errors
 
 _LABEL = "com.docker.compose"
 _GRACE_SECONDS = 10  # Docker's default
+_RUNNING = ("running", "paused", "restarting")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,7 +33,7 @@ class Container:
 
     @property
     def runs(self) -> bool:
-        return self.state in {"running", "paused", "restarting"}
+        return self.state in _RUNNING
 
 
 class OtherProject:
@@ -65,6 +66,19 @@ class OtherProject:
 def opened(name: str) -> Iterator[OtherProject]:
     with closing(connect()) as client:
         yield OtherProject(client, name)
+
+
+def runs(listed: Mapping[str, Any]) -> bool:
+    """Whether a container of Docker's list runs, or is about to."""
+    return listed["State"] in _RUNNING
+
+
+def image_name(client: docker.APIClient, listed: Mapping[str, Any]) -> str:
+    """The name by which a container has asked for its image. Docker's list has an ID once that name has moved."""
+    if not listed["Image"].startswith("sha256:"):
+        return str(listed["Image"])
+    with translate_errors("inspect a container"):
+        return str(client.inspect_container(listed["Id"])["Config"]["Image"])
 
 
 def stop_order(containers: Sequence[Container]) -> list[list[Container]]:

@@ -51,7 +51,7 @@ class Proof:
 
 
 def run(cluster: Cluster, progress: Progress) -> Proof:
-    """The follower is only read, and the source is not asked.
+    """The follower is only read, and the source need not answer.
 
     Raises:
         Refused: this cluster is no follower, or the disk has no room for the copy.

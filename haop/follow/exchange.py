@@ -20,7 +20,7 @@ from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.postgres.connection import Login
-from haop.project import copied_files, planned_work, relation
+from haop.project import copied_files, planned_work, relation, running_services
 from haop.project.copied_files import CopiedFiles, FilesReport
 from haop.project.record_file import converted
 from haop.project.relation import BOOT_SECONDS, Contact, Relation, Report, Stage
@@ -129,6 +129,7 @@ class Exchange:
             divergence=own.divergence,
             proved_at=own.proved_at,
             files=self._files_report(own),
+            services=running_services.own(self._records, own.term),
         )
 
     def _files_report(self, own: Relation) -> FilesReport | None:
@@ -160,6 +161,8 @@ class Exchange:
                 if own.stage is Stage.FOLLOWER:
                     stored.note_earlier_passwords(self._records, relation.THEIRS, message["files"])
                 stored.write(self._records, relation.THEIRS, message["files"])
+            if own.stage is Stage.FOLLOWER and theirs.services:
+                running_services.receive(self._records, theirs.services)
             if (own.stage, theirs.stage) == (Stage.SOURCE, Stage.FOLLOWER):  # for the day on which it follows that one
                 stored.write(self._records, relation.BASE, stored.read(self._records, relation.THEIRS))
         self._note(theirs=theirs, seen_at=time.time(), problem=None)

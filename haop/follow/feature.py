@@ -19,8 +19,8 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.settings import FOLLOWER
 from haop.model.status import ClusterStatus
-from haop.project import CONFIG, locks, relation
-from haop.project.relation import Stage
+from haop.project import CONFIG, Project, locks, relation
+from haop.project.relation import Relation, Stage
 from haop.project.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -105,6 +105,12 @@ class FollowFeature(Feature):
             from haop.follow.application import coverage
 
             yield from coverage.findings(project, own)
+        elif project.spec.application.service and own.stage is Stage.SOURCE and not own.is_ended:
+            from haop.follow.application import coverage
+
+            yield from coverage.new_volumes(project, own)
+        if project.spec.application.service and not own.is_ended:
+            yield from _of_images(cluster, own)
         if project.spec.follows and project.spec.application.shares_machine:
             from haop.adoption.findings import findings as of_adoption
 
@@ -131,6 +137,13 @@ class FollowFeature(Feature):
 
         yield on_event
 
+    def acknowledge(self, project: Project) -> Iterable[str]:
+        if not project.spec.has_link:
+            return ()
+        from haop.follow.application import acknowledgement, stale_services
+
+        return [*acknowledgement.acknowledge(project), *stale_services.acknowledge(project)]
+
     def after_deletion(self, cluster: Cluster) -> None:
         if relation.stage_of(cluster.project.records):
             from haop.follow import ending
@@ -152,6 +165,17 @@ def require_guard_service(cluster: Cluster) -> None:
             else Hint("set enabled and service to true under [guard]; haop up", "up")
         )
         raise Refused(f"a second machine needs the guard as a service{f', but {why}' if why else ''}", hint=hint)
+
+
+def _of_images(cluster: Cluster, own: Relation) -> Iterator[Finding]:
+    from haop.follow.application import service_images, stale_services
+
+    project, docker, link = cluster.project, cluster.runtime.containers(LINK), link_of(cluster.project.spec)
+    if own.stage is Stage.FOLLOWER:
+        stale = service_images.ServiceImages(project, docker).stale()
+        yield from service_images.findings(stale, own, copies_files=bool(link and link.files))
+    else:
+        yield from stale_services.findings(project, own, docker)
 
 
 def _copies_files(cluster: Cluster) -> bool:

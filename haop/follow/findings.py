@@ -41,9 +41,10 @@ def findings(own: Relation, contact: Contact | None, now: float, first_node: str
         source, follower = (contact.theirs, contact.own) if follows else (contact.own, contact.theirs)
         yield from _of_both(own, contact, source, follower, first_node)
         if files := contact.files(now):
-            if of_files.is_old(files.state, files.at):
-                yield of_files.too_old(own, files)
+            yield from of_files.problems(own, files)
             yield from of_files.notes(own, files)
+            if not follows and follower.services and follower.services.stale:
+                yield _stale_follower(own, follower.services.stale)
 
 
 def outdated(own: Relation, changes: Sequence[str]) -> Finding:
@@ -87,6 +88,12 @@ def last_files(state: CopiedFiles | None) -> str:
 
 def moment(at: float) -> str:
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def _stale_follower(own: Relation, services: Sequence[str]) -> Finding:
+    """A note, so that no deployment's script fails for it. The follower raises the alert."""
+    message = f"the follower {own.peer} lacks the image that runs here for {', '.join(services)}; there: haop follow"
+    return Finding(code="follower-images-stale", severity=Severity.INFO, message=message)
 
 
 def _silence(own: Relation, contact: Contact) -> str:

@@ -1,6 +1,6 @@
 """Stops a source that answers: first its application, then its writes. Its last files and record must arrive."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import repeat
 from typing import Any
@@ -8,12 +8,14 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError
 from haop.follow import follower
-from haop.follow.application import containers, lease, places
+from haop.follow.application import containers, lease, places, reporting
+from haop.follow.application.findings import differences
 from haop.follow.findings import ACCEPT_LOSS
-from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask
+from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, lacking
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
+from haop.project import relation
 from haop.system.dialogue import Operator
 from haop.system.waiting import meanwhile, wait_until
 
@@ -29,21 +31,35 @@ class HandOver:
         """Returns whether the node has the source's last record. `prepare` finds the source's Compose files here."""
         if not self._chosen.ends_outage:
             self._copy_files()  # so that the last round is short
+            self._require_all_mounts()
             prepare(self._cluster)
         has_primary = self._catch_up()
         if self._chosen.stops_application:
             with self._application_stopped():
-                self._copy_files()
+                self._copy_files(is_last=True)
                 return self._stop_writes(has_primary=has_primary)
         is_lossless = self._stop_writes(has_primary=has_primary)
-        self._copy_files(has_yielded=True)  # the application runs there, but can commit no further upload
+        # The application runs there, but can commit no further upload.
+        self._copy_files(is_last=True, has_yielded=True)
         return is_lossless
 
-    def _copy_files(self, *, has_yielded: bool = False) -> None:
+    def _require_all_mounts(self) -> None:
+        """A deployment, or its Compose files, may have arrived after the plan."""
+        own = relation.read(self._cluster.project.records)
+        assert own
+        reporting.ask_source(self._cluster.project)
+        self._warn_if_new(lacking(self._cluster.project, own, can_wait=self._chosen.can_wait))
+
+    def _warn_if_new(self, lines: Iterable[str]) -> None:
+        for line in lines:
+            if line not in self._chosen.lines:
+                self._operator.warn(line)
+
+    def _copy_files(self, *, is_last: bool = False, has_yielded: bool = False) -> None:
         if not places.copied(self._cluster.project):
             return
         try:
-            containers.copy_now(self._cluster, self._operator)
+            state = containers.copy_now(self._cluster, self._operator, is_last=is_last)
         except HaopError as error:
             hint = f"{self._peer} keeps the files that are missing here; see there: haop status"
             if self._chosen.ends_outage or not self._is_planned:
@@ -53,6 +69,8 @@ class HandOver:
                 without_files = f"go on without the last files: {ACCEPT_LOSS}"
                 hint = Hint(f"{error.hint or 'repeat the command'}; or {without_files}", includes=[error.hint])
             raise HaopError(error.message, hint=hint) from error
+        if is_last:
+            self._warn_if_new(differences(state))
 
     def _catch_up(self) -> bool:
         """Returns whether the source has a primary."""

@@ -1,26 +1,23 @@
 """Brings the source's images to a follower, so that a promotion needs no registry."""
 
+import hashlib
+import json
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 
 from haop.adoption import application
 from haop.adoption.record import ComposeProject
-from haop.docker import compose, engine, lineage
+from haop.docker import compose, engine
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed, HaopError
 from haop.follow.application.declared import Site
 from haop.follow.remote import Remote
+from haop.project.running_services import Image
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Image:
-    name: str
-    id: str
-    layers: tuple[str, ...]
-    published: tuple[str, ...]  # its names in registries, with their digests
+# A new version may differ only in these. Labels do not count: Compose writes its project's name into them.
+_BEHAVIOUR = ("Cmd", "Entrypoint", "Env", "User", "WorkingDir")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,16 +33,23 @@ def find(docker: Containers, *references: str) -> Image | None:
     for name in filter(docker.has_image, references):
         with engine.translate_errors("examine the image"):
             found = docker.client.inspect_image(name)  # type: ignore[no-untyped-call]
-        layers, published = tuple(found["RootFS"]["Layers"]), tuple(found["RepoDigests"] or ())
-        return Image(name=name, id=found["Id"], layers=layers, published=published)
+        content = [found["RootFS"].get("Layers"), *((found.get("Config") or {}).get(key) or None for key in _BEHAVIOUR)]
+        fingerprint = hashlib.sha256(json.dumps(content).encode()).hexdigest()
+        return Image(name=name, id=found["Id"], fingerprint=fingerprint, published=tuple(found["RepoDigests"] or ()))
     return None
+
+
+def is_same(docker: Containers, name: str, image: Image) -> bool:
+    """Whether this machine has the other machine's image under that name."""
+    found = find(docker, name)
+    return found is not None and found.fingerprint == image.fingerprint
 
 
 def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
     """The name that the source's image has here. A tag may mean another image on this machine, which keeps it."""
     docker = Containers("", None)
     own_name = f"haop-follower:{image.id.rpartition(':')[2][:12]}"
-    if name := next((each for each in (image.name, own_name) if _is_same(docker, each, image)), None):
+    if name := next((each for each in (image.name, own_name) if is_same(docker, each, image)), None):
         return name
     with progress.step(f"get the image {image.name}") as report:
         found = _fetch(docker, remote, image, report)
@@ -56,19 +60,24 @@ def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
     return name
 
 
-def provide_for_service(remote: Remote, image: ServiceImage, project: ComposeProject, operator: Operator) -> None:
-    """If possible the very image that the source runs: a newer one may not fit the data. A failure is a warning."""
+def provide(docker: Containers, remote: Remote | None, image: Image, name: str, report: Callable[[str], None]) -> None:
+    """Give the source's image this name here. Raises `HaopError` if neither a registry nor `remote` has it."""
+    if "@" in name:  # only a pull gives an image its digest
+        compose.pull(name, None, report)
+    else:
+        docker.tag(_fetch(docker, remote, image, report), name)
+
+
+def provide_for_idle_service(remote: Remote, image: ServiceImage, project: ComposeProject, operator: Operator) -> None:
+    """For a service that the source does not run: get the image that it would start with. A failure is a warning."""
     docker, name = Containers("", None), Site.of(project).named(image.name)
     try:
-        is_outdated = image.is_built and image.theirs and not _is_same(docker, name, image.theirs)
-        if docker.has_image(name) and not is_outdated:
+        if is_same(docker, name, image.theirs) if image.theirs else docker.has_image(name):
             return
         with operator.step(f"get the image {name}") as report:
-            if image.theirs and "@" not in name:  # only a pull gives an image its digest
-                with suppress(HaopError):  # the next attempt reports its own failure
-                    docker.tag(_fetch(docker, remote, image.theirs, report), name)
-                    return
-            if image.is_built:
+            if image.theirs:
+                provide(docker, remote, image.theirs, name, report)
+            elif image.is_built:
                 application.build(project, image.service)
             else:
                 compose.pull(name, None, report)
@@ -77,22 +86,27 @@ def provide_for_service(remote: Remote, image: ServiceImage, project: ComposePro
         operator.warn(f"this machine lacks the image of {image.service}: {error.reason}", hint)
 
 
-def _fetch(docker: Containers, remote: Remote, image: Image, report: Callable[[str], None]) -> str:
-    """From its registry, or else through ssh. Returns a reference to it."""
-    for published in image.published[:1]:
-        with suppress(CommandFailed):
+def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Callable[[str], None]) -> str:
+    """Find the image on this machine, in its registry, or through ssh. Returns a reference to it."""
+    if found := _present(docker, image):
+        return found
+    why = "no registry has it"
+    for published in image.published:
+        try:
             compose.pull(published, None, report)
-    for each in (image.name, *image.published[:1], image.id):
-        if _is_same(docker, each, image):
-            return each
+        except CommandFailed as error:
+            why = error.reason
+        if is_same(docker, published, image):
+            return published
+    if not remote:
+        raise HaopError(why)
     remote.fetch_image(image.id, report)
-    for each in docker.client.images(quiet=True):
-        if _is_same(docker, each, image):
-            return str(each)
+    if found := _present(docker, image):
+        return found
     raise HaopError(f"the image {image.name} has not arrived", hint="repeat the command")
 
 
-def _is_same(docker: Containers, name: str, image: Image) -> bool:
-    """By its layers: the ID of an image depends on the store of its engine."""
-    found = lineage.of(docker, name)
-    return found is not None and found.layers == image.layers
+def _present(docker: Containers, image: Image) -> str | None:
+    with engine.translate_errors("list images"):
+        references: list[str] = [image.name, image.id, *docker.client.images(quiet=True)]
+    return next((each for each in references if is_same(docker, each, image)), None)

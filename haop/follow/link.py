@@ -136,7 +136,7 @@ class Link:
                 with tolerated("the new term is not in the mirror of the home yet", HaopError, TimeoutError):
                     await asyncio.wait_for(self._ask_guard({"ask": "keep"}), INTERVAL_SECONDS)
                 return answer
-            case "stop-application" | "keep-application-stopped" | "release-application":
+            case "services" | "stop-application" | "keep-application-stopped" | "release-application":
                 return dict(await self._ask_guard(request))
             case "check" | "prepare" | "yield":
                 if request.get("must_follow"):

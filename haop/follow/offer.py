@@ -19,7 +19,6 @@ from haop.follow.application.sizes import Size
 from haop.follow.application.survey import Survey
 from haop.follow.config import TABLE, link_of
 from haop.follow.feature import require_guard_service
-from haop.follow.images import Image
 from haop.follow.images import find as find_image
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
@@ -31,6 +30,7 @@ from haop.project import CONFIG, ENV, STATE, Edit, applied, relation, toml_text,
 from haop.project.audit import audited
 from haop.project.records import ADOPTION
 from haop.project.relation import Relation, Stage
+from haop.project.running_services import Image
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import Progress
 

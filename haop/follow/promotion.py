@@ -18,7 +18,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.service import State
 from haop.operations import outage, status, up
 from haop.operations.apply import apply
-from haop.project import Project, config_file, intent, load, losses, relation, replacement
+from haop.project import Project, config_file, intent, load, losses, relation, replacement, running_services
 from haop.project.audit import audited
 from haop.project.relation import Contact, Relation, Stage
 from haop.system.dialogue import Operator
@@ -140,6 +140,7 @@ def _take_back(cluster: Cluster, chosen: Plan) -> None:
         raise Refused(f"{own.peer} was promoted meanwhile", hint="see the state: haop status")
     if chosen.needs_word:
         losses.add(project, losses.Loss(node=own.peer, timeline=0, begin=0, end=None, why="it did not answer"))
+    running_services.forget_source(project.records)  # of an earlier time as the follower
     intent.begin(project, COMMAND, own.former_primary or project.spec.nodes[0].name)  # `up` reinstates the last primary
     replacement.begin(project, COMMAND)
     _claim(project, own.stage, own.term, Stage.SOURCE, own.term + 2, is_lossless=not chosen.needs_word)

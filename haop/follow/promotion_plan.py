@@ -8,10 +8,11 @@ from typing import Any
 
 from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
+from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, Refused
 from haop.follow import channel, findings, follower, last_commit
-from haop.follow.application import coverage, places, starting, stopping
-from haop.follow.application.findings import edited
+from haop.follow.application import containers, coverage, places, reporting, service_images, starting, stopping
+from haop.follow.application.findings import differences
 from haop.follow.config import link_of
 from haop.follow.findings import ACCEPT_LOSS
 from haop.model.config.sidecar import LINK
@@ -19,7 +20,7 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint, State
 from haop.model.status import Reachable
 from haop.operations import wishes
-from haop.project import Project, copied_files, data_version, relation
+from haop.project import Project, copied_files, data_version, relation, running_services
 from haop.project.relation import Relation, Stage
 
 CHECK_SECONDS = 20.0
@@ -47,6 +48,7 @@ class Plan:
     last_commit: float | None = None  # here, if the source is silent; one that answers may still send later ones
     starts_application: bool = False
     next_term: int = 0  # in which it starts
+    can_wait: bool = False  # the source serves the application, so a refusal costs nothing
     ends_outage: bool = False  # an attempt has failed after the source's stop, so only missing commits hold this one up
 
     @property
@@ -73,7 +75,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         line = f"this machine takes the writes already; to move them, run haop promote on {own.peer}"
         if own.stage is Stage.SOURCE:
             return Plan(Way.RESUME, own.peer, (line,))
-        return Plan(Way.RESUME, own.peer, ("complete the promotion", *_edited_files(project, own.term - 1)))
+        return Plan(Way.RESUME, own.peer, ("complete the promotion", *_differing_files(project, own.term - 1)))
     if own.stage is not Stage.FOLLOWER:
         return _plan_take_back(project, own, accept_loss=accept_loss)
     if (version := data_version.read(project)) and version != project.spec.postgres:
@@ -96,12 +98,16 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
         lines.append(findings.last_commit(last_commit.find(cluster)))
         lines += _time_of_files(project, own)
-    lines += [*answer.get("warnings", ()), *_edited_files(project, own.term)]
-    lines += _lacking(project, own, can_wait=bool(answer["primary"]) and not accept_loss)
+    elif project.spec.application.service and not places.copied(project):
+        lines.append("the application's files are not copied")
+    reporting.ask_source(project)
+    lines += [*answer.get("warnings", ()), *_differing_files(project, own.term)]
+    can_wait = bool(answer["primary"]) and not accept_loss
+    lines += lacking(project, own, can_wait=can_wait)
     way = Way.FENCING if accept_loss else Way.PLANNED
     services = tuple(answer["services"]) if "services" in answer else None
     question = f"Stop the writes on {own.peer}, and take them here?"
-    return Plan(way, own.peer, tuple(lines), question, term=own.term, services=services)
+    return Plan(way, own.peer, tuple(lines), question, term=own.term, services=services, can_wait=can_wait)
 
 
 def with_application(project: Project, chosen: Plan, *, start: bool | None, is_asked: bool) -> Plan:
@@ -133,7 +139,7 @@ def with_application(project: Project, chosen: Plan, *, start: bool | None, is_a
     chosen = replace(
         chosen, services=services, next_term=term, starts_application=is_agreed if start is None else start
     )
-    return replace(chosen, lines=(*chosen.lines, *_application_lines(project, chosen)))
+    return replace(chosen, lines=(*chosen.lines, *_image_lines(project, chosen), *_application_lines(project, chosen)))
 
 
 def _application_lines(project: Project, chosen: Plan) -> Iterator[str]:
@@ -147,11 +153,21 @@ def _application_lines(project: Project, chosen: Plan) -> Iterator[str]:
         yield f"the haop on {chosen.peer} cannot stop the application: stop it there yourself"
     elif is_hand_over and chosen.services:
         yield f"haop stops the application on {chosen.peer}: {', '.join(chosen.services)}"
-    if is_hand_over and not places.copied(project):
-        yield "the application's files are not copied"
     yield "haop starts the application here; to do that yourself: --no-start-application"
     if project.whole.spec.sync_strict:
         yield "with sync_strict it starts only when this machine has a standby"
+
+
+def _image_lines(project: Project, chosen: Plan) -> Iterator[str]:
+    if not lines_of(project) or chosen.way in {Way.RESUME, Way.TAKE_BACK}:
+        return
+    if not running_services.of_source(project.records):
+        yield f"{chosen.peer} has not reported its images: check that those on this machine are the same"
+        return
+    images = service_images.ServiceImages(project, Containers("", None))
+    if stale := ", ".join(service_images.services_of(images.stale(images.to_start()))):
+        action = "; it is fetched first, if possible" if chosen.starts_application else ""
+        yield f"this machine lacks the image that {chosen.peer} runs for {stale}{action}"
 
 
 def require_still_silent(cluster: Cluster) -> None:
@@ -222,8 +238,9 @@ def _plan_alone(cluster: Cluster, own: Relation, why: str, *, accept_loss: bool)
     if not accept_loss:
         hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
         raise Refused("; ".join(facts), hint=hint)
-    facts += _edited_files(project, own.term)
-    facts += _lacking(project, own, can_wait=False)
+    facts.append("unlogged tables will be empty, and replication slots and later ALTER SYSTEM settings are lost")
+    facts += _differing_files(project, own.term)
+    facts += lacking(project, own, can_wait=False)
     return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term, last_commit=last)
 
 
@@ -235,14 +252,22 @@ def _time_of_files(project: Project, own: Relation) -> Iterator[str]:
         yield "haop keeps no copy of the application's files here"
 
 
-def _edited_files(project: Project, term: int) -> Iterator[str]:
+def _differing_files(project: Project, term: int) -> Iterator[str]:
     state = copied_files.of_term(project.records, term)
-    if _copies_files(project) and state and state.edited:
-        yield edited(state, "this machine")
+    if _copies_files(project) and state:
+        yield from differences(state)
+    if state and state.set_aside:
+        yield containers.set_aside_warning(project)
+    if mounts := coverage.uncopyable(project):
+        yield f"haop cannot copy these mounts, so their files are not here: {', '.join(mounts)}"
 
 
-def _lacking(project: Project, own: Relation, *, can_wait: bool) -> Iterator[str]:
-    """Compose would start the application with an empty volume in place of one that is not copied."""
+def lacking(project: Project, own: Relation, *, can_wait: bool) -> Iterator[str]:
+    """Name the mounts and images that this follower lacks.
+
+    Raises:
+        Refused: a mount is not copied, and the promotion can wait. Compose would mount an empty volume instead.
+    """
     for finding in coverage.of_follower(project, own):
         if can_wait and finding.code == coverage.NOT_COPIED:
             hint = Hint(f"{finding.hint}; or go on without those files: {ACCEPT_LOSS}", includes=[finding.hint])

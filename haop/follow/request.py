@@ -9,10 +9,11 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.follow import divergence, ending, follower, setup, supervision
 from haop.follow.application import containers, places, stopping
+from haop.follow.application.setup import renew_images
 from haop.model.hint import Hint
 from haop.operations import status
 from haop.operations.status import Assessment
-from haop.project import relation
+from haop.project import copied_files, relation
 from haop.project.relation import Relation, Stage
 from haop.system.dialogue import Operator
 
@@ -77,6 +78,8 @@ def run(
         operator.confirm(f"Follow {plan.remote.host}?")
     setup.write_project(plan, operator)
     cluster = open_locked(plan.place.root)
+    if not plan.application:
+        _warn_of_set_aside_files(cluster, operator)
     _keep_divergence(cluster, operator)
     if stops_application:
         _stop_application(cluster, operator)
@@ -88,6 +91,7 @@ def stop(cluster: Cluster, operator: Operator) -> tuple[str | None, bool]:
     if not (own := _relation(cluster.project)):
         return None, True
     if not own.is_ended:
+        _warn_of_set_aside_files(cluster, operator)
         operator.confirm(ending.question(own))
     if not (is_told := ending.end(cluster, operator)):
         silent = f"{own.peer} has not been told, and will report this machine as silent"
@@ -125,6 +129,7 @@ def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tupl
     cluster, assessment = follower.turn_around(cluster, operator)
     if places.copied(cluster.project):
         containers.copy_now(cluster, operator)
+        renew_images(cluster.project, operator)
         follower.await_contact(cluster.project, lambda _contact: True)
         assessment = status.observe(cluster)
     return cluster, assessment
@@ -148,6 +153,11 @@ def _stop_application(cluster: Cluster, operator: Operator) -> None:
     with operator.step("stop the application"):
         stopping.stop(cluster.project)
         stopping.retire(cluster.project)
+
+
+def _warn_of_set_aside_files(cluster: Cluster, operator: Operator) -> None:
+    if (state := copied_files.read(cluster.project.records)) and state.set_aside and places.copied(cluster.project):
+        operator.warn(containers.set_aside_warning(cluster.project))
 
 
 def _relation(found: project.Project) -> Relation | None:

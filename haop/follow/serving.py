@@ -8,8 +8,9 @@ from haop.adoption import service
 from haop.adoption.hand_over import lines_of
 from haop.cluster import Cluster
 from haop.endpoint.feature import FEATURE as ENDPOINT
-from haop.errors import HaopError
-from haop.follow.application import containers, readiness, starting, stopping
+from haop.errors import HaopError, Refused
+from haop.follow.application import containers, places, readiness, starting, stopping
+from haop.follow.application.service_images import summary, way_out
 from haop.follow.promotion_plan import Plan, Way
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
@@ -55,6 +56,8 @@ class Serving:
     def prepare(self, cluster: Cluster) -> None:
         """While the source still serves: do whatever need not wait for its stop."""
         self.renew_service(cluster)
+        if self._application and (self._chosen.starts_application or places.copied(self._project)):
+            self._require_images(self._application)
         if self._application and self._chosen.starts_application:
             try:
                 self._application.create(self._operator)
@@ -83,7 +86,9 @@ class Serving:
             return False
         self._was_tried, self.failure = True, None
         if self._application:
-            self._start(self._application)
+            starts, is_repeat = self._chosen.starts_application, self._chosen.way is Way.RESUME
+            with self._application.with_images(self._url(), self._operator, starts=starts, is_repeat=is_repeat):
+                self._start(self._application)
             with tolerated("the application's password was not examined", HaopError, OSError):
                 self._examine_passwords(cluster, primary.name)
         return True
@@ -111,6 +116,20 @@ class Serving:
             starting.consent(self._project).write(None)
         except HaopError as error:
             self._fail(error)
+
+    def _url(self) -> str | None:
+        """The source's URL for ssh, if that machine answers."""
+        own = relation.read(self._project.records)
+        return own.url if own and self._chosen.way in {Way.PLANNED, Way.FENCING} else None
+
+    def _require_images(self, application: starting.Application) -> None:
+        own = relation.read(self._project.records)
+        assert own
+        failures = application.get_images(self._url(), self._operator)
+        if failures and self._chosen.can_wait and self._chosen.starts_application:
+            message = f"{summary(failures, own)}: {next(iter(failures.values()))}"
+            hint = f"{way_out(failures, own)}; or start the application yourself: haop promote --no-start-application"
+            raise Refused(message, hint=hint)
 
     def _start(self, application: starting.Application) -> None:
         chosen, operator = self._chosen, self._operator
@@ -164,7 +183,9 @@ def complete(cluster: Cluster, progress: Progress) -> None:
         with tolerated("the application was not started"):
             containers.reconcile(cluster)
             service.start(cluster, progress)
-            starting.Application(project, consent.services).start(progress)
+            application = starting.Application(project, consent.services)
+            with application.with_images(None, progress, starts=True, is_repeat=True):
+                application.start(progress)
             starting.consent(project).write(None)
 
 

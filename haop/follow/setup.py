@@ -46,6 +46,7 @@ from haop.project import (
     location,
     records_of,
     relation,
+    running_services,
     toml_text,
 )
 from haop.project.audit import audited
@@ -113,7 +114,9 @@ def plan(url: str, start: Path, port: int | None, wish: Wish, progress: Progress
     if made.keys["files"]:
         if not (adoption and adoption.override):
             raise Refused(f"{root} has no record of the adoption", hint="write it again from the cluster: haop join")
-        copied = application.examine(remote, offer, root, spec, adoption, progress=progress)
+        copied = application.examine(
+            remote, offer, root, spec, adoption, adds_places=bool(wish.files), progress=progress
+        )
         file_plan.require_disk(copied, docker_root, {data: int(offer.bytes * _DISK_FACTOR)} if is_clone else {})
         made = replace(made, application=copied)
     return replace(made, lines=(*_lines(made, free, is_clone=is_clone), *_lines_of_files(made)))
@@ -158,7 +161,7 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, st
         if chosen.application:  # last: the database is protected, however long this takes
             application.copy(cluster, chosen.application, progress)
             renew_on_follower(cluster, progress)
-            application.provide_images(cluster, chosen.application, chosen.remote, progress)
+            application.renew_images(cluster.project, progress, chosen.application)
             follower.await_contact(cluster.project, lambda _contact: True)
             assessment = status.observe(cluster)
     return cluster, assessment
@@ -380,6 +383,8 @@ def _pair(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
             remote.ask(request | {"port": chosen.place.source.port, "peer_port": link.port}, report), Admission
         )
     stored.write(records, relation.THEIRS, admitted.files)
+    if (before := relation.read(records)) and before.peer_certificate != admitted.certificate:
+        running_services.forget_source(records)
     facts = {"peer_certificate": admitted.certificate, "term": admitted.term, "url": remote.url}
     relation.update(records, lambda own: replace(own, peer=remote.host, is_ended=False, **facts))  # type: ignore[arg-type]
     problems = []

@@ -7,17 +7,18 @@ import threading
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
 from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
 from haop.follow import announcement, channel, configuration, divergence, passwords
-from haop.follow.application import stopping
+from haop.follow.application import reporting, stopping
 from haop.follow.application.lease import Lease
 from haop.follow.follower import stop_resting
 from haop.follow.link import GUARD_SOCKET
+from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import Reachable
@@ -25,6 +26,7 @@ from haop.postgres import control
 from haop.project import guard_hold, locks, relation, unfinished
 from haop.project.audit import audited, record
 from haop.project.relation import Divergence, Relation, Stage
+from haop.project.running_services import ServicesReport
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.unreplicated.findings import for_switchover
@@ -32,14 +34,14 @@ from haop.unreplicated.survey import survey
 
 _LOG = logging.getLogger("haop.guard")
 _PAUSE_SECONDS, _ACTION_SECONDS = 0.5, 10.0
-_LEND_SECONDS = 4.0
+_LEND_SECONDS = _REPORT_SECONDS = 4.0
 _LOGICAL_SLOTS = "FROM pg_replication_slots WHERE slot_type = 'logical'"
 
 
 def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set; set it if the cluster has another role than that with which the guard started."""
     project, settled, kept = cluster.project, None, None
-    lent_at = 0.0
+    lent_at = reported_at = 0.0
     (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
     with closing(socket.socket(socket.AF_UNIX)) as listener, closing(Lease(project)) as lease:
         listener.bind(str(path))
@@ -58,6 +60,10 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
                     lent_at = time.monotonic()
                     with tolerated("the node may lack the source's passwords", HaopError, OSError):
                         passwords.lend_to_node(cluster)
+            if time.monotonic() - reported_at > _REPORT_SECONDS:
+                reported_at = time.monotonic()
+                with tolerated("the application's images were not examined", HaopError, OSError):
+                    reporting.renew(project, own, cluster.runtime.containers(LINK))
             lease.tend(own.stage)
             announcement.renew(project)
             if own.stage.has_one_node != project.spec.follows:
@@ -153,11 +159,19 @@ def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mappi
         return {}
     if not own or own.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
         raise Refused("it does not take the writes", hint="see its state there: haop status")
+    if request["ask"] == "services":
+        report = reporting.renew(project, own, cluster.runtime.containers(LINK))
+        return asdict(report or ServicesReport(term=own.term))
     if request["ask"] == "keep-application-stopped":
         return lease.renew()
     if request["ask"] == "release-application":
         lease.end()
         return {"starts": own.stage is Stage.SOURCE}
+    return _answer_unless_busy(cluster, lease, own, request)
+
+
+def _answer_unless_busy(cluster: Cluster, lease: Lease, own: Relation, request: Mapping[str, Any]) -> Mapping[str, Any]:
+    project = cluster.project
     if running := locks.command(project):
         raise Refused(f"haop {running.get('command')} is running there", hint="wait for its end")
     unfinished.require_allowed(project, "promote", changing=True)
@@ -196,6 +210,8 @@ def _left_behind(cluster: Cluster, primary: Reachable) -> Iterator[str]:
     try:
         found = survey(primary, [], cluster.accounts)
         yield from (each.message for each in for_switchover(cluster.project.spec, found))
+        if settings := ", ".join(sorted(found.primary.settings)):
+            yield f"ALTER SYSTEM is not replicated; write these settings into haop.toml: {settings}"
         with cluster.connected(primary.name) as session:
             if slots := [name for (name,) in session.execute(f"SELECT slot_name {_LOGICAL_SLOTS}")]:
                 yield f"logical slots stay behind, so their consumers need a new copy: {', '.join(slots)}"

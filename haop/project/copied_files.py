@@ -2,16 +2,18 @@
 
 import json
 import time
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
-from haop.project.record_file import Damaged, RecordFile
+from haop.project.record_file import RecordFile
 from haop.system import state_file
 
 _STATE = "link/copied.json"  # among the records
+_EDITS, _ACKNOWLEDGED = "link/edited.json", "link/acknowledged.json"
+SHOWN_EDITS = 50
+_MOST_EDITS = 10_000  # a source sends them in each round; with more, the follower takes any file for edited
 
 
 class Obstacle(StrEnum):
@@ -21,6 +23,16 @@ class Obstacle(StrEnum):
     DISK = "disk"  # the rest would leave the follower too little room
     APPLICATION = "application"  # it still runs on a former source
     OTHER = "other"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeldDeletion:
+    """The source has deleted most files of a mount, and the follower keeps them until that is acknowledged."""
+
+    place: str
+    path: str  # in the copy's container
+    files: int
+    at: float  # it identifies the deletion: an acknowledgement covers no later one
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +52,9 @@ class CopiedFiles:
     edited: tuple[str, ...] = ()  # the first of the files that were changed or added on the follower, and stay
     edited_count: int = 0
     emptied: tuple[str, ...] = ()  # places that are empty or missing on the source; their files stay on the follower
+    held: tuple[HeldDeletion, ...] = ()
+    # SQLite files that were written to during each attempt to copy them, with the time of the first attempt.
+    busy: Mapping[str, float] = field(default_factory=dict, hash=False)
     set_aside: tuple[str, ...] = ()  # folders of the copy's container with versions that only the follower had
     work: str = ""  # what the present round is doing
     answered: str = ""  # the last request for a round that has ended
@@ -59,6 +74,17 @@ class FilesReport:
     at: float  # by the follower's clock, like the times of the state
 
 
+@dataclass(frozen=True, slots=True)
+class _Edits:
+    term: int
+    paths: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Acknowledged:
+    deletions: tuple[float, ...]
+
+
 def container_name(cluster: str) -> str:
     """That of the copy on a follower. It has the replaced and deleted files in `/store/kept`."""
     return f"{cluster}-files"
@@ -66,9 +92,7 @@ def container_name(cluster: str) -> str:
 
 def read(records: Path) -> CopiedFiles | None:
     """None if none was written that can be read."""
-    with suppress(Damaged, OSError):
-        return RecordFile(records / _STATE, CopiedFiles).read()
-    return None
+    return RecordFile(records / _STATE, CopiedFiles).read_if_intact()
 
 
 def of_term(records: Path, term: int) -> CopiedFiles | None:
@@ -84,3 +108,26 @@ def resumed(records: Path, term: int) -> CopiedFiles:
 
 def write(records: Path, state: CopiedFiles) -> None:
     state_file.replace(records / _STATE, json.dumps(asdict(state)))
+
+
+def record_edits(records: Path, term: int, paths: Sequence[str]) -> None:
+    """Store the exact names of the edited files; `CopiedFiles.edited` is only for display."""
+    edits = _Edits(term, tuple(paths[:_MOST_EDITS]))
+    if edits != RecordFile(records / _EDITS, _Edits).read_if_intact():
+        state_file.replace(records / _EDITS, json.dumps(asdict(edits)))
+
+
+def all_edits(records: Path, state: CopiedFiles) -> tuple[str, ...]:
+    """The edited files of that state, as far as they are known: compare their number with `edited_count`."""
+    edits = RecordFile(records / _EDITS, _Edits).read_if_intact()
+    return edits.paths if edits and edits.term == state.term else state.edited
+
+
+def acknowledge(records: Path, deletions: Iterable[HeldDeletion]) -> None:
+    RecordFile(records / _ACKNOWLEDGED, _Acknowledged).write(_Acknowledged(tuple(each.at for each in deletions)))
+
+
+def acknowledged(records: Path) -> tuple[float, ...]:
+    """The times of the held deletions that `haop acknowledge` has last accepted on this machine."""
+    found = RecordFile(records / _ACKNOWLEDGED, _Acknowledged).read_if_intact()
+    return found.deletions if found else ()

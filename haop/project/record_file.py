@@ -42,6 +42,13 @@ class RecordFile(Generic[T]):
         except (IsADirectoryError, RecursionError, ValueError) as error:
             raise Damaged(f"the record {self.path} is damaged", hint=self.without_it) from error
 
+    def read_if_intact(self) -> T | None:
+        """The record; None also if it is damaged or unreadable. For a record that haop writes again by itself."""
+        try:
+            return self.read()
+        except (Damaged, OSError):
+            return None
+
     def write(self, record: T | None) -> None:
         """Replace the record atomically and durably; None removes it."""
         for path in dict.fromkeys((self.path, self.mirror or self.path)):

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from haop.project.copied_files import FilesReport
 from haop.project.record_file import Damaged, RecordFile
+from haop.project.running_services import ServicesReport
 from haop.system import mirror, state_file
 from haop.system.files import sync_folder
 
@@ -123,6 +124,7 @@ class Report:
     divergence: Divergence | None = None
     proved_at: float | None = None
     files: FilesReport | None = None  # of a follower that copies the application's files
+    services: ServicesReport | None = None  # of an adopted application
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -166,7 +166,8 @@ def test_consent_counts_only_for_its_own_promotion(project):
 def test_source_of_an_earlier_release_is_not_asked_to_stop(project):
     assert planned(project, Way.PLANNED, ("web",), start=True).stops_application
     older = planned(project, Way.PLANNED, start=True)
-    assert (older.stops_application, "stop it there yourself" in older.lines[0]) == (False, True)
+    assert (older.stops_application, "stop it there yourself" in older.lines[1]) == (False, True)
+    assert "has not reported its images" in older.lines[0]
 
 
 def test_only_a_job_may_have_ended():

@@ -2,16 +2,23 @@
 
 import json
 import secrets
+import sqlite3
+from contextlib import closing
 
 import pytest
 
 from haop.cluster import Cluster
-from haop.follow.application import containers, places, readiness
+from haop.follow.application import containers, places, private_parents, readiness
+from haop.follow.application.declared import Mount
+from haop.follow.application.places import Place, Places
+from haop.follow.application.survey import Found, Survey
 from haop.project import copied_files, find, load
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
+from tests.conftest import require_compose
+from tests.follow.folders import rights
 from tests.follow.pair import ssh_to_here
 from tests.journeys.owner import Shell
 
@@ -79,8 +86,11 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     first, second, follow = machines
     project = f"spare{first.folder.name}"
     assert "--files" in second.transcript(*follow, "--yes", code=2).stderr
+    with closing(sqlite3.connect(first.folder / "web/job queue")) as database:
+        database.execute("CREATE TABLE jobs (name)")
     plan = json.loads(second.haop(*follow, "--dry-run", "--json"))["plan"]
     assert f"copy uploads, 8 B, to the volume {project}_uploads" in plan
+    assert "SQLite files, each copied together with its journals: ./web/job queue" in plan
     assert not any(second.folder.iterdir())
 
     second.haop(*follow, "--exclude", "cache", answer="\ny")
@@ -92,7 +102,7 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     compose = first.folder / "compose.yaml"
     compose.write_text(compose.read_text().replace('"cache:/cache"', '"cache:/cache", "later:/later"'))
     assert first.await_finding("files-not-copied")["message"].endswith(": later")
-    repeated = second.transcript("follow", "--yes")
+    repeated = second.transcript("follow", "--files", "--yes")
     assert "new: copy later" in repeated.stderr
     assert (repeated.stdout + repeated.stderr).count("ok copy the application's files") == 1
     assert copied(first).keys() == copied(second).keys() == {".", "uploads", "later"}
@@ -153,3 +163,57 @@ def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application
     (second.folder / "compose.override.yaml").unlink(missing_ok=True)
     checks = [each.check for each in problems_of(second)]
     assert checks == ["files", "lines", "image", "path", "path", "volume", "network"]
+
+
+def deploy(machine, version):
+    """Under the same tag, and without a new layer."""
+    (machine.folder / "web/Dockerfile").write_text(
+        f"FROM postgres:18\nENV VERSION={version} OF={machine.folder.parent}"
+    )
+    machine.run("docker", "compose", "up", "--detach", "--build", "web")
+
+
+def test_a_deployment_and_a_mass_deletion_are_reported_until_the_operator_acts(machines):
+    first, second, follow = machines
+    second.haop(*follow, "--files", "--yes")
+    cluster = Cluster.of(load(find(second.folder)))
+
+    deploy(first, 2)
+    assert second.await_finding("follower-images-stale")["message"].endswith("runs for web")
+    assert [each.check for each in problems_of(second)] == ["image"]
+    wait_until(lambda: "lacks the image" in first.haop("status"), deadline=30, waiting_for="the follower's report")
+    second.haop("follow", "--yes")
+    assert in_web(second, "echo $VERSION") == "2"
+
+    for machine in (first, second):
+        in_web(first, "cd /uploads; touch -d 2020-01-01 $(seq 200)")
+        containers.copy_now(cluster, NO_PROGRESS)
+        in_web(first, "rm /uploads/[0-9]*")
+        assert machine.await_finding("files-deletion-held")["message"].endswith("200 of uploads")
+        assert in_web(second, "ls /uploads | wc -l") == "201"
+        assert "200 files of uploads" in machine.haop("acknowledge")
+        machine.await_finding(None)
+        assert in_web(second, "ls /uploads") == "one"
+
+    (first.folder / "more.yaml").write_text('services: {web: {volumes: ["later:/later"]}}')
+    files = [f"--file={each}.yaml" for each in ("compose", "compose.override", "more")]
+    first.run("docker", "compose", *files, "up", "--detach", "web")
+    assert [each.message.rpartition("_")[2] for each in problems_of(second)] == ["later"]
+    assert "does not copy" in second.transcript("promote", "--yes", code=2).stderr
+
+    deploy(first, 3)
+    second.haop("promote", "--yes", "--start-application")
+    assert second.run("docker", "compose", "exec", "web", "printenv", "VERSION") == "3"
+
+
+def test_the_missing_parent_of_a_private_folder_is_created_closed(folder):
+    require_compose()
+    chosen = [Place(name=name, location=f"{folder}/{name}") for name in ("closed/media", "open/media", "media")]
+    mounts = [Mount(service="web", target="/", source=each.name) for each in chosen]
+    found = Survey(
+        places=[Found(mount=each, location="", leads_to="", is_private="open" not in each.name) for each in mounts]
+    )
+    record = Places(places=chosen, user=1234, group=1234, private=())
+    private_parents.create(found, record, "postgres:18")
+    assert {each.name: rights(each) for each in folder.iterdir()} == {"closed": (1234, 1234, 0o700)}
+    assert private_parents.exposed(found, record) == chosen[2:]

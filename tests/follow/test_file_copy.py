@@ -1,132 +1,38 @@
 """Rounds of the follower's copy between two folders, with the source's real rsync daemon."""
 
-import json
+import mmap
 import os
 import random
 import shutil
-import socket
 import stat
+import struct
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
 from dataclasses import replace
-from pathlib import Path
-from tempfile import mkdtemp
+from unittest.mock import Mock
 
 import pytest
 
-from haop.follow.application import mounts, rsync, sender
-from haop.follow.application.places import Place, Places
-from haop.follow.application.protocol import Inherited, Module, Served, Task
-from haop.follow.application.receiver import Receiver
-from haop.follow.application.store import Store
+from haop.follow.application import rsync
+from haop.follow.application.protocol import Inherited
 from haop.follow.application.update import Update
 from haop.project import copied_files
 from haop.project.copied_files import Obstacle
-from haop.system.waiting import wait_until
-from tests import support
+from tests.follow.folders import (
+    DAY,
+    MARKS,
+    OWN_LINES,
+    THEIR_LINES,
+    Folders,
+    before_fetch_of,
+    contents,
+    mounted,
+    rights,
+    write,
+)
 
-pytestmark = [
-    pytest.mark.quick,
-    pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("rsync"), reason="needs root and rsync"),
-]
-THEIR_LINES = "# >>> haop adopt\n---\nx: first\n# <<< haop adopt\n"
-OWN_LINES = THEIR_LINES.replace("first", "second")
-DAY = 86400
-
-
-class Folders:
-    """Each machine has the places `.` and `./data/uploads`, and its database in `postgres`."""
-
-    def __init__(self, folder):
-        self.folder, self.source, self.follower = folder, folder / "source", folder / "follower"
-        self.store = Store(folder / "store")
-        for each in (self.source, self.follower, self.store.folder):
-            each.mkdir()
-
-    def copy(self, *, exclude=(), hidden=(), inherited=None):
-        theirs = _mounted(self.source, hidden)
-        modules = {".": None, "./data/uploads": None}
-        modules |= {each.name: Module(index=index, hidden=each.hidden) for index, each in enumerate(theirs)}
-        task = Task(
-            host="",
-            port=0,
-            term=0,
-            user=2001,
-            group=2002,
-            places=_mounted(self.follower, exclude),
-            served_term=inherited.term if inherited else None,
-            served_since=inherited.until if inherited else 0,
-            lines_file=f"{self.follower}/compose.yaml",
-            lines=OWN_LINES,
-        )
-        with self.daemon(theirs) as url:
-            served = Served(at=time.time(), user=1001, group=1002, modules=modules, inherited=inherited)
-            Receiver(task, self.folder, self.store).copy(url, served, time.time())
-        return copied_files.read(self.folder)
-
-    def complete(self, **options):
-        state = self.copy(**options)
-        assert state.problem is None
-        return state
-
-    def exchange_roles(self, **options):
-        """After a last round. Returns what the new source says of it."""
-        state = self.complete(**options)
-        time.sleep(0.02)  # the kernel's times of files are coarse
-        self.source, self.follower = self.follower, self.source
-        return Inherited(term=0, until=state.source_time, edited=state.edited, hidden=state.hidden)
-
-    @contextmanager
-    def daemon(self, places):
-        port, modules = support.free_ports(1), json.dumps([(each.path, each.hidden) for each in places])
-        argv = (sys.executable, "-IS", sender.__file__, mkdtemp(dir=self.folder), str(port), modules)
-        with subprocess.Popen(argv, stdin=subprocess.DEVNULL) as daemon:
-            try:
-                wait_until(lambda: _listens(port), deadline=30, waiting_for="rsync")
-                yield f"rsync://127.0.0.1:{port}"
-            finally:
-                daemon.kill()
-
-    def kept(self, kind="kept"):
-        rounds = sorted(self.store.folder.glob(f"{kind}/*"))
-        return sorted(pair for each in rounds for pair in contents(each / self.follower.relative_to("/")).items())
-
-
-def _mounted(folder, exclude):
-    own = Place(name=".", location=str(folder), maps_operator=True)
-    uploads = Place(name="./data/uploads", location=f"{folder}/data/uploads")
-    chosen = Places(places=(uploads, own), user=0, group=0, private=())
-    return tuple(replace(each, path=each.location) for each in mounts.layout(chosen, exclude, [f"{folder}/postgres"]))
-
-
-def _listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
-def write(folder, files, age=0):
-    for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text)
-        os.utime(folder / name, (time.time() - age,) * 2)
-
-
-def contents(folder):
-    found = {}
-    for parent, folders, files in os.walk(folder):
-        for path in (Path(parent, name) for name in folders + files):
-            if path.is_symlink():
-                found[str(path.relative_to(folder))] = f"-> {path.readlink()}"
-            elif not path.is_dir():
-                found[str(path.relative_to(folder))] = path.read_text() if path.is_file() else "special"
-    return found
-
-
-def rights(path):
-    found = path.lstat()
-    return found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)
+pytestmark = MARKS
 
 
 @pytest.fixture
@@ -143,6 +49,7 @@ def test_any_name_is_copied_replaced_and_deleted(pair):
     assert contents(pair.follower) == contents(pair.source)
     for name in names:
         (pair.source / name).unlink()
+    copied_files.acknowledge(pair.folder, pair.complete().held)
     assert pair.complete().edited == ()
     assert contents(pair.follower) == {"rest": "1"}
     assert pair.kept() == sorted((name, text) for name in names for text in "12")
@@ -208,7 +115,7 @@ def test_no_link_is_followed_on_either_machine(pair):
 
 def test_the_daemon_takes_no_file_and_hides_the_database(pair):
     write(pair.source, {"postgres/base": "x", "a": "1"})
-    with pair.daemon(_mounted(pair.source, ())) as url:
+    with pair.daemon(mounted(pair.source, ())) as url:
         subprocess.run(("rsync", "-a", f"{url}/0/", pair.follower), check=True)
         sent = subprocess.run(("rsync", pair.follower / "a", f"{url}/0/b"), check=False, capture_output=True)
     assert b"read only" in sent.stderr
@@ -264,7 +171,7 @@ def test_files_only_on_the_returning_machine_are_kept(pair):
     old, new = pair.follower / "data/uploads", pair.source / "data/uploads"
     write(old, {"deleted": "shared", "changed": "shared"})
     write(pair.follower, {".env": "first"})
-    hidden = {each.name: each.hidden for each in _mounted(pair.source, ())}
+    hidden = {each.name: each.hidden for each in mounted(pair.source, ())}
     inherited = Inherited(term=0, until=time.time(), edited=("./.env",), hidden=hidden)
     time.sleep(0.05)  # the kernel's times of files are coarse
     write(old, {"last upload": "only here", "index": "only here"})
@@ -334,17 +241,6 @@ def test_files_folders_and_links_replace_each_other(pair, seed, monkeypatch):
         assert contents(pair.follower) == contents(pair.source)
         versions |= contents(pair.source).items()
     assert versions == {*pair.kept(), *contents(pair.follower).items()}
-
-
-def before_fetch_of(monkeypatch, name, action):
-    fetch = rsync.Client.fetch
-
-    def delayed(client, paths, *rest):
-        if name in paths:
-            action()
-        fetch(client, paths, *rest)
-
-    monkeypatch.setattr(rsync.Client, "fetch", delayed)
 
 
 def test_edits_during_a_long_transfer_stay(pair, monkeypatch):
@@ -465,3 +361,69 @@ def test_a_new_relation_may_have_the_term_of_an_earlier_one(pair):
     history = pair.exchange_roles()
     write(pair.source, {"data/uploads/index": "333"})
     assert pair.complete(inherited=history).edited == ()
+
+
+@pytest.mark.parametrize("is_list_whole", [True, False], ids=["this version", "a source of 0.4.0"])
+def test_every_file_that_the_other_machine_had_edited_survives_on_the_returning_machine(pair, is_list_whole):
+    settings, uploads = [f"{n}.conf" for n in range(60)], [f"data/uploads/{n}\udcff" for n in range(5)]
+    write(pair.source, dict.fromkeys(settings + uploads, "first"), age=DAY)
+    pair.complete()
+    write(pair.follower, dict.fromkeys(settings + uploads, "second"))
+    history = pair.exchange_roles()
+    if not is_list_whole:
+        history = replace(history, edited=history.edited[:50], edited_count=None)
+    pair.complete(inherited=history)
+    assert contents(pair.follower) == dict.fromkeys(settings, "first") | dict.fromkeys(uploads, "second")
+    assert pair.kept("set-aside") == [(name, "first") for name in uploads]
+
+
+@pytest.mark.parametrize("when", [{"is_last": True}, {"later": 600}], ids=["the last round", "some minutes later"])
+def test_a_second_write_to_a_mapped_page_arrives(pair, monkeypatch, when):
+    monkeypatch.setattr("haop.follow.application.checksums._SMALL_BYTES", 0)
+    write(pair.source, {"index": "0"})
+    with (pair.source / "index").open("r+b") as file, mmap.mmap(file.fileno(), 0) as page:
+        page[:] = b"1"
+        before = os.fstat(file.fileno())
+        pair.complete()
+        page[:] = b"2"
+    os.utime(pair.source / "index", ns=(before.st_atime_ns, before.st_mtime_ns))  # the round's flush may renew it
+    assert pair.complete(**when).edited == ()
+    assert (contents(pair.follower), pair.kept()) == ({"index": "2"}, [("index", "1")])
+
+
+def test_the_last_round_finds_a_change_whose_time_was_set_back(pair):
+    for text in "12":
+        write(pair.source, {"version": text})
+        os.utime(pair.source / "version", (DAY, DAY))
+        pair.complete(is_last=True)
+    assert contents(pair.follower) == {"version": "2"}
+
+
+def test_the_time_limit_of_checksums_grows_with_the_files(pair, monkeypatch):
+    monkeypatch.setattr(rsync.programs, "watch", watch := Mock())
+    rsync.Client("", [], pair.folder).compare_checksums([rsync.Entry("video", ">f", 100 * 2**30, "")], pair.follower)
+    assert [each for each in watch.call_args.args[0] if each.startswith("--timeout")][-1] == "--timeout=102520"
+
+
+def test_the_mask_of_an_acl_does_not_become_the_right_of_the_group(pair):
+    owner, named_user, group, mask, others = (1, 6, -1), (2, 6, 33), (4, 4, -1), (16, 6, -1), (32, 0, -1)
+    acl = struct.pack("<I" + "HHi" * 5, 2, *owner, *named_user, *group, *mask, *others)
+    write(pair.source, {"data/uploads/a": "1"})
+    os.setxattr(pair.source / "data/uploads/a", "system.posix_acl_access", acl)
+    pair.complete()
+    assert os.getxattr(pair.follower / "data/uploads/a", "system.posix_acl_access") == acl
+
+
+def test_a_sparse_file_needs_only_the_room_of_its_data(pair):
+    subprocess.run(("mount", "-t", "tmpfs", "-o", "size=8m", "tmpfs", pair.follower), check=True)
+    try:
+        for text in "12":
+            write(pair.source, {"data.mdb": text})
+            os.truncate(pair.source / "data.mdb", 2**24)
+            pair.complete()
+            assert (pair.follower / "data.mdb").read_bytes() == (pair.source / "data.mdb").read_bytes()
+        write(pair.source, {"dump": "x" * 2**24})
+        assert pair.copy().obstacle is Obstacle.DISK
+        assert {each.name for each in pair.follower.iterdir()} == {"data", "data.mdb"}
+    finally:
+        subprocess.run(("umount", pair.follower), check=True)

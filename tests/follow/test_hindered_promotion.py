@@ -32,6 +32,7 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
     full, operator = HaopError("not all files were copied"), MagicMock()
     monkeypatch.setattr(hand_over.places, "copied", bool)
     monkeypatch.setattr(hand_over.containers, "copy_now", Mock(side_effect=[None, full, full]))
+    monkeypatch.setattr(HandOver, "_require_all_mounts", Mock())
     monkeypatch.setattr(HandOver, "_catch_up", Mock())
     monkeypatch.setattr(HandOver, "_stop_writes", Mock())
     monkeypatch.setattr(promotion, "ask", lambda *_: {"has_yielded": True})

@@ -20,7 +20,10 @@ from haop.follow.application.sizes import Size
 from haop.follow.application.survey import Survey
 from haop.follow.files import specification
 from haop.follow.images import ServiceImage
+from haop.monitoring.alerts import alert_of
+from haop.project import running_services
 from haop.project.relation import Stage
+from haop.project.running_services import Image, RunningService, ServicesReport
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker Compose")]
 
@@ -90,12 +93,12 @@ def lines_in(folder, source):
     return replace(lines, project=replace(lines.project, name="spare"))
 
 
-def planned(source, folder, *, exclude=(), earlier=None, shares_engine=False, **changes):
+def planned(source, folder, *, exclude=(), earlier=None, shares_engine=False, adds_places=True, **changes):
     def measure(names):
         return dict.fromkeys(names, Size(2048, 1))
 
     lines, found = lines_in(folder, source), replace(source[1], **changes)
-    options = {"exclude": exclude, "earlier": earlier, "shares_engine": shares_engine}
+    options = {"exclude": exclude, "earlier": earlier, "shares_engine": shares_engine, "adds_places": adds_places}
     return plan.make(found, lines, limits_of(lines), measure, **options)
 
 
@@ -220,6 +223,30 @@ def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source,
     volume, image = (each.message for each in coverage.findings(project, own))
     assert volume.endswith("does not copy: fixed")
     assert "pull or build: shop-new;" in image
-    assert [*promotion_plan._lacking(project, own, can_wait=False)] == [volume, image]
+    assert [*promotion_plan.lacking(project, own, can_wait=False)] == [volume, image]
     with pytest.raises(Refused, match="does not copy: fixed"):
-        list(promotion_plan._lacking(project, own, can_wait=True))
+        list(promotion_plan.lacking(project, own, can_wait=True))
+
+
+def test_only_files_adds_a_place(source, tmp_path):
+    earlier = planned(source, tmp_path, exclude=("fixed",)).record
+    plain = planned(source, tmp_path, earlier=earlier, adds_places=False)
+    assert plain.record == earlier
+    assert "not copied: fixed (new; to add it: haop follow --files)" in plan.lines(plain)
+    assert "fixed" in planned(source, tmp_path, earlier=earlier).chosen
+
+
+def test_a_new_volume_raises_an_alert_and_an_anonymous_one_is_named(source, tmp_path, monkeypatch):
+    mounts = {"/1": "shop_new", "/2": "shop_cache", "/3": "shop_remote", "/4": "shop_bound", "/5": "/run/s", "/6": ""}
+    image = Image(name="web", id="", fingerprint="", published=())
+    report = ServicesReport(term=0, services=(RunningService(name="web", image=image, uncopied=mounts),))
+    running_services.write_own(tmp_path, report)
+    running_services.receive(tmp_path, report)
+    monkeypatch.setattr(coverage.places, "copied", Mock(return_value=planned(source, tmp_path).record))
+    monkeypatch.setattr(coverage, "lines_of", Mock(return_value=source[0]))
+    monkeypatch.setattr(coverage, "link_of", Mock(return_value=Mock(exclude=("cache",))))
+    monkeypatch.setattr(survey, "of", Mock(return_value=source[1]))
+
+    (found,) = coverage.new_volumes(Mock(records=tmp_path), Mock(term=0))
+    assert (found.message.rpartition(": ")[2], alert_of(found).name) == ("new", "HaopFilesNotCopied")
+    assert coverage.uncopyable(Mock(records=tmp_path)) == ["../token", "/6 of web", "/anonymous of web"]

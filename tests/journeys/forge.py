@@ -116,3 +116,13 @@ def change_password(shell, password):
     sql(shell, f"ALTER ROLE gitea PASSWORD '{password}'")
     shell.edit(COMPOSE_FILE, former, password)
     shell.run("docker", "compose", "up", "--detach")
+
+
+def deploy(forge, shell, version, *, migrates=True):
+    """A new image under the same tag. After its migration, every upload of an earlier version fails."""
+    steps = ["FROM haop-test-gitea", f"RUN echo {version} >/version", *[f"ENV PGAPPNAME=v{version}"] * migrates]
+    shell.run("sh", "-c", 'printf "%s\\n" "$@" | docker build --tag haop-test-gitea -', "sh", *steps)
+    shell.run("docker", "compose", "up", "--detach")
+    if migrates:
+        sql(shell, f"ALTER TABLE attachment ADD CHECK (current_setting('application_name') >= 'v{version}') NOT VALID")
+    forge.await_application(shell).write(f"With version {version} on {shell.host.name}")

@@ -19,6 +19,7 @@ from tests.journeys.forge import (
     GITEA_UID,
     UPLOADS,
     change_password,
+    deploy,
     has_file,
     on_follower,
     rows_on_follower,
@@ -59,8 +60,12 @@ def test_application_outlives_its_first_machine(forge, receiver):
 
     raise_max_connections(first, 200)
     await_silence(receiver)
+    deploy(forge, first, 2)
+    assert "runs for app" in second.haop("drill", "follower", code=3)
     change_password(first, "the-second-one")  # only the copy of the hand-over is sure to bring it
     hand_over(forge, receiver, first, second)
+    deploy(forge, second, 3)
+    get_the_image_after_a_refusal(second, first)
     hand_over(forge, receiver, second, first)
 
     change_and_upload_for_minutes(forge, receiver)
@@ -147,11 +152,22 @@ def titles(receiver):
     return sorted(title for title in receiver.titles() if not title.endswith("postgres.parameters.max_connections"))
 
 
+def get_the_image_after_a_refusal(source, follower):
+    """After the exchange of roles the follower has no URL, and no registry has the image."""
+    started = ("docker", "inspect", "--format={{.State.StartedAt}} {{.State.Running}}", "gitea-app-1")
+    before = source.run(*started)
+    refusal = follower.transcript("promote", "--yes", "--start-application", code=2).stderr
+    assert "haop follow ssh://" in " ".join(refusal.split())
+    assert source.run(*started) == before
+    follower.haop("follow", source.url, "--yes")
+
+
 def hand_over(forge, receiver, old, new):
     connections, earlier = max_connections(old), titles(receiver)
     with uploading(forge, f"hand-over to {new.host.name}"):
         new.haop("promote", "--yes", "--start-application")
     client = forge.client(new)
+    client.write(f"After the hand-over to {new.host.name}")
     assert (set(forge.uploads) | client.listed()) - client.read() == set()
     assert old.run("docker", "compose", "ps", "--quiet", "app") == ""
     assert max_connections(new) == connections
@@ -176,6 +192,8 @@ def lose_the_first_machine(forge, receiver):
     """Returns the acknowledged uploads that the second one's database lacks."""
     first, second = forge.shells
     connections = max_connections(first)
+    deploy(forge, first, 4, migrates=False)
+    second.await_finding("follower-images-stale")
     receiver.messages.clear()
     with uploading(forge.client(first), "last seconds"):
         first.host.run("ip", "route", "add", "blackhole", second.host.address)  # so that something is lost
@@ -189,7 +207,11 @@ def lose_the_first_machine(forge, receiver):
     print(f"after {message['received'] - lost_at:.0f} s: {message}")
     assert message["received"] - lost_at < ALERT_SECONDS
 
-    second.haop("promote", "--accept-loss", "--start-application", answer="y", code=3)
+    said = second.haop("promote", "--accept-loss", "--start-application", answer="y", code=3)
+    assert "may not fit the data: app" in " ".join(said.split())
+    second.await_finding("application-stale")
+    deploy(forge, second, 4, migrates=False)
+    assert "application-stale" not in {each["code"] for each in second.status()["findings"]}
     survivor = forge.await_application(second)
     ages, opened = {upload: lost_at - at for upload, at in forge.uploads.items()}, survivor.read()
     print(f"the oldest upload that does not open was {max(ages[each] for each in ages.keys() - opened):.0f} s old")

@@ -12,7 +12,7 @@ from haop.follow.exchange import Exchange
 from haop.model.finding import Severity
 from haop.monitoring.alerts import alert_of
 from haop.project import copied_files, relation
-from haop.project.copied_files import CopiedFiles, FilesReport, Obstacle
+from haop.project.copied_files import CopiedFiles, FilesReport, HeldDeletion, Obstacle
 from haop.project.relation import Contact, Position, Relation, Report, Stage
 
 NOW = 10_000
@@ -47,6 +47,15 @@ def found_on(stage, *, silent=0, **changes):
 )
 def test_old_files_raise_an_alert_whatever_the_clocks_say(stage, changes, is_old):
     assert [alert_of(each).name for each in found_on(stage, **changes)] == ["HaopFollowerFilesOld"] * is_old
+
+
+@both_machines
+def test_held_deletion_and_a_sqlite_file_that_stays_old_raise_alerts(stage):
+    held = (HeldDeletion(place="uploads", path="/places/1", files=200, at=1),)
+    old, deleted = found_on(stage, held=held, busy={"./a.db": NOW - 601, "./b.db": NOW - 60})
+    assert (alert_of(old).name, alert_of(deleted).name) == ("HaopFollowerFilesOld", "HaopFilesDeleted")
+    assert old.message.endswith(": ./a.db")
+    assert "shop-files:/places/1" in deleted.hint
 
 
 def test_each_obstacle_has_its_own_hint():

@@ -52,7 +52,7 @@ def follow(
     files, too; with --yes that needs --files. A repeat keeps that choice.
 
     Without URL it makes a machine that has returned after a promotion the follower. Repeat it after an interruption,
-    and after an upgrade of the first machine.
+    after an upgrade of the first machine, and after each deployment there, to get the new images.
 
     \b
     Exit codes: 0 it follows, 1 failed partway, 2 refused, 3 it does not stream.
@@ -124,7 +124,7 @@ def promote(
     two cannot reach each other, both can take writes. The application is served first; standby and backups follow.
 
     \b
-    Exit codes: 0 done, 1 failed (repeat it), 2 refused, 3 done, but commits may be lost.
+    Exit codes: 0 done, 1 failed (repeat it), 2 refused, 3 done, but commits or images may be lost.
 
     \b
     Examples:
@@ -162,8 +162,9 @@ def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = Fal
     The copy has no network and no keys, and is deleted afterwards; the disk needs room for it. Neither cluster is
     changed. haop doctor shows on both machines when the drill has last passed.
 
-    For an adopted application it also checks, without starting it, that its Compose files, images, mounts and copied
-    files are here, and that the database accepts its password. Without haop follow --files these are only warnings.
+    For an adopted application it also checks, without starting it, that its Compose files, mounts, copied files and the
+    images that the source runs are here, and that the database accepts its password. Without haop follow --files these
+    are only warnings.
 
     \b
     Exit codes: 0 passed, 2 refused, 3 the copy or the application is not usable, 4 the follower does not answer.

@@ -206,10 +206,11 @@ def _standby(node: str | None, to: str | None) -> str | None:
 
 
 def acknowledge(ctx: typer.Context) -> None:
-    """Acknowledge a loss of commits or of logical slots.
+    """Acknowledge a loss of commits, logical slots or files.
 
-    haop status reports them as commits-lost and logical-slot-lost until you run this. It changes no data. haop events
-    keeps what was lost, and who acknowledged it.
+    haop status reports them as commits-lost, logical-slot-lost, files-deletion-held and application-stale until you run
+    this. A follower then deletes the files that its source has deleted; no other data change. haop events keeps what
+    was lost, and who acknowledged it.
 
     \b
     Examples:

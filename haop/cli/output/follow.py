@@ -47,9 +47,11 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
         return usual
     others = replace(assessment, findings=tuple(finding for finding in assessment.findings if finding not in lost))
     others = without_errors(others, NEW_REPOSITORY_FINDINGS)
+    stale = [finding for finding in assessment.findings if finding.code == "application-stale"]
     is_silent = any(finding.code == "follower-silent" for finding in assessment.findings)
     is_away = is_silent or plan.way not in {Way.PLANNED, Way.RESUME}
     steps = [
+        *(f"{one_line(each.message)}; {each.hint}" for each in stale),
         *start,
         "point your DNS name or load balancer at this machine",
         "find out what your application must write again, then: haop acknowledge",
@@ -93,5 +95,10 @@ def _readiness(found: Readiness) -> Iterator[str]:
             yield "the database accepts the application's password"
         else:
             yield "not checked: the application's password, which is in none of its variables and secrets"
+    if found.uncopied:
+        yield f"warning: haop cannot copy these mounts: {one_line(', '.join(found.uncopied))}"
+        yield "  hint: if their files are needed, use a named volume or a folder; else add them to exclude in [follow]"
+    if not found.are_images_compared:
+        yield "not checked: whether the source runs the same images; install this version there, then: haop up"
     if not found.copies_files:
         yield "haop does not copy the application's files; to change that: haop follow --files"

@@ -134,6 +134,8 @@ def _files_document(report: FilesReport) -> dict[str, Any]:
         "edited": [*state.edited],
         "edited_count": state.edited_count,
         "emptied": [*state.emptied],
+        "held_deletions": {each.place: each.files for each in state.held},
+        "busy_databases": [*state.busy],
         "set_aside": [*state.set_aside],
     }
 

@@ -2,5 +2,6 @@
 
 `survey.py` and `plan.py` choose what is copied, and `places.py` records it. `supervision.py` runs `sender.py` on the
 source, and `containers.py` runs `receiver.py` on the follower; `update.py` is one round. `stopping.py` and
-`starting.py` move the application in a promotion, and `readiness.py` is the drill's check.
+`starting.py` move the application in a promotion, and `readiness.py` is the drill's check. `reporting.py` tells
+the follower which images the source runs, and `service_images.py` compares and renews them.
 """

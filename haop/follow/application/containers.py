@@ -15,7 +15,7 @@ from haop.docker import file_workers, volumes
 from haop.docker.containers import GUEST, IDENTITY, Containers
 from haop.errors import HaopError, Refused
 from haop.follow.application import mounts, places
-from haop.follow.application.protocol import REQUEST, STORE, TASK, Task
+from haop.follow.application.protocol import LAST, REQUEST, STORE, TASK, Task
 from haop.follow.config import RECORDS, link_of
 from haop.guard.config import image, time_scale
 from haop.model.config.sidecar import LINK
@@ -98,13 +98,19 @@ def reconcile(cluster: Cluster) -> None:
             raise
 
 
-def copy_now(cluster: Cluster, progress: Progress) -> CopiedFiles:
-    """Wait for a whole round that begins after this call.
+def set_aside_warning(project: Project) -> str:
+    """For a command that ends the copy, after which `haop status` no longer names the files that were set aside."""
+    volume = f"{project.spec.name}_{_VOLUME}"
+    return f"files that only this machine had are in set-aside/ of the volume {volume}; a prune of volumes deletes them"
+
+
+def copy_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> CopiedFiles:
+    """Wait for a whole round that begins after this call. The last one before a promotion compares checksums, too.
 
     Raises:
         HaopError: it is not complete.
     """
-    project, word = cluster.project, secrets.token_hex(8)
+    project, word = cluster.project, (LAST if is_last else "") + secrets.token_hex(8)
     if not task_of(project):
         raise Refused("this machine receives no files", hint="on the follower: haop follow --files")
     name = copied_files.container_name(project.spec.name)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from haop.adoption.hand_over import lines_of
 from haop.docker.containers import Containers
@@ -11,12 +12,12 @@ from haop.follow.application import places, survey
 from haop.follow.application.declared import Site
 from haop.follow.application.places import Places, is_excluded, unused_entries
 from haop.follow.application.survey import Survey
-from haop.follow.config import TABLE
+from haop.follow.config import TABLE, link_of
 from haop.follow.findings import follow_command
 from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.project import CONFIG, Project, relation
+from haop.project import CONFIG, Project, relation, running_services
 from haop.project.relation import Relation, Stage
 from haop.system.tolerance import tolerated
 
@@ -43,6 +44,7 @@ def of_follower(project: Project, own: Relation) -> Iterator[Finding]:
         if not ((record := places.copied(project)) and (found := survey.of(project))) or found.problem:
             return
         command, exclude = f"{follow_command(own)} --files", (*found.exclude, *_their_exclude(project))
+        found = replace(found, omitted={**found.omitted, **_only_on_source(project, found, record)})
         # Only the source's containers show all the mounts that an entry of exclude may name.
         yield from (each for each in of_places(found, record, exclude, command) if each.code == NOT_COPIED)
         if missing := _missing_images(project, found):
@@ -53,6 +55,34 @@ def of_follower(project: Project, own: Relation) -> Iterator[Finding]:
             yield Finding(code="follower-lacks-images", severity=Severity.INFO, message=message)
 
 
+def new_volumes(project: Project, own: Relation) -> Iterator[Finding]:
+    """For the source's guard, which reads no Compose file: the project's volumes that are used and not copied."""
+    report, record = running_services.own(project.records, own.term), places.copied(project)
+    if not (report and record and (lines := lines_of(project)) and (link := link_of(project.spec))):
+        return
+    prefix, exclude = f"{lines.project.name}_", (*link.exclude, *_their_exclude(project))
+    known = {*record.declined, *exclude, *(each.name for each in record.places)}
+    volumes = {source for _, _, source in report.uncopied() if source.startswith(prefix)} - known
+    if names := sorted({each.removeprefix(prefix) for each in volumes} - known):
+        yield _not_copied(names, f"on {own.peer}: haop follow --files")
+
+
+def uncopyable(project: Project) -> list[str]:
+    """For a follower: the mounts with data that haop cannot copy, unless the user has excluded them."""
+    with tolerated("the application's mounts were not examined", HaopError, OSError):
+        if (record := places.copied(project)) and (found := survey.of(project, only_places=True)):
+            report, exclude = running_services.of_source(project.records), (*found.exclude, *_their_exclude(project))
+            names = {name for name, why in found.omitted.items() if why in {survey.ANONYMOUS, survey.SINGLE_FILE}}
+            names |= {each.mount.name for each in found.places if not record.includes(each.location)} & {
+                *record.declined
+            }
+            names |= {
+                f"{at} of {service}" for service, at, source in (report.uncopied() if report else ()) if not source
+            }
+            return sorted(name for name in names if not is_excluded(name, exclude))
+    return []
+
+
 def of_places(found: Survey, record: Places, exclude: Sequence[str], command: str) -> Iterator[Finding]:
     """Pure."""
     missing = [each.mount.name for each in found.places if not record.includes(each.location)]
@@ -61,16 +91,30 @@ def of_places(found: Survey, record: Places, exclude: Sequence[str], command: st
     undeclared = [name for name in undeclared if not is_excluded(name, exclude)]
     if missing or undeclared:
         declare = f"name {', '.join(undeclared)} in the Compose files or their .env; then " if undeclared else ""
-        yield Finding(
-            code="files-not-copied",
-            severity=Severity.WARNING,
-            message=f"the application mounts what the follower does not copy: {', '.join(missing + undeclared)}",
-            hint=Hint(f"{declare}{command}; or add it to exclude under [follow], then: haop up", "up"),
-        )
+        yield _not_copied(missing + undeclared, declare + command)
     names = [each.mount.name for each in found.places]
     if unused := unused_entries(exclude, [*names, *found.omitted]):
         message = f"exclude under [follow] has {', '.join(unused)}, which names none of the places: {', '.join(names)}"
         yield Finding(code="files-exclude-unused", severity=Severity.INFO, message=message)
+
+
+def _not_copied(names: Sequence[str], remedy: str) -> Finding:
+    return Finding(
+        code="files-not-copied",
+        severity=Severity.WARNING,
+        message=f"the application mounts what the follower does not copy: {', '.join(names)}",
+        hint=Hint(f"{remedy}; or add it to exclude under [follow], then: haop up", "up"),
+    )
+
+
+def _only_on_source(project: Project, found: Survey, record: Places) -> dict[str, str]:
+    """The mounts of the source's containers that the Compose files here lack: they may be older, edited or fewer."""
+    report = running_services.of_source(project.records)
+    return {
+        location: survey.UNDECLARED
+        for service, target, location in (report.uncopied() if report else ())
+        if location and (service, target) not in found.targets and location not in record.declined
+    }
 
 
 def _missing_images(project: Project, found: Survey) -> list[str]:

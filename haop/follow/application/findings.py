@@ -32,8 +32,43 @@ def too_old(own: Relation, report: FilesReport) -> Finding:
     else:
         message = f"the application's files on {follower} are {elapsed_seconds(age)} old"
     if state.problem:
-        message += f": {_printable(state.problem)}"
+        message += f": {printable(state.problem)}"
     return Finding(code="files-old", severity=Severity.WARNING, message=message, hint=_way_out(own, report))
+
+
+def problems(own: Relation, report: FilesReport) -> Iterator[Finding]:
+    """The findings that raise an alert, and fail `haop drill follower`."""
+    state, follower = report.state, _follower(own)
+    if is_old(state, report.at):
+        yield too_old(own, report)
+    elif busy := [path for path, since in state.busy.items() if report.at - since > _LONG_ROUND_SECONDS]:
+        hint = Hint(
+            "write a copy beside such a file regularly, with sqlite3's .backup, "
+            "and list the file itself under exclude in [follow]; then: haop up",
+            "up",
+        )
+        yield Finding(code="files-old", severity=Severity.WARNING, message=_busy(busy, follower), hint=hint)
+    if state.held:
+        folder = quote(printable(f"{report.container}:{state.held[0].path}"))
+        hint_text = (
+            f"if that was intended: haop acknowledge; otherwise check the source's mounts, or get the files on "
+            f"{follower}, and put them back on the source: docker cp --archive {folder} ~/rescued"
+        )
+        yield Finding(
+            code="files-deletion-held", severity=Severity.WARNING, message=_held(state, follower), hint=hint_text
+        )
+
+
+def differences(state: CopiedFiles) -> Iterator[str]:
+    """For a promotion: say which files of this machine are not those of the source."""
+    if state.edited:
+        yield _edited(state, "this machine")
+    if state.held:
+        yield _held(state, "this machine")
+    if emptied := _emptied(state, "this machine"):
+        yield emptied
+    if state.busy:
+        yield _busy([*state.busy], "this machine")
 
 
 def notes(own: Relation, report: FilesReport) -> Iterator[Finding]:
@@ -44,33 +79,46 @@ def notes(own: Relation, report: FilesReport) -> Iterator[Finding]:
             "if the source lacks one that the application needs, copy it there; "
             f"to get the source's version, delete the file on {follower}; or list it under exclude in [follow]"
         )
-        yield Finding(code="files-edited", severity=Severity.INFO, message=f"{edited(state, follower)}; {advice}")
-    if state.emptied:
+        yield Finding(code="files-edited", severity=Severity.INFO, message=f"{_edited(state, follower)}; {advice}")
+    if emptied := _emptied(state, follower):
         message = (
-            f"{follower} keeps the files of places that are empty or missing on the source: "
-            f"{_listed(state.emptied, len(state.emptied))}; check the source's mounts; "
+            f"{emptied}; check the source's mounts; "
             f"if that is intended, delete the files on {follower}, or list the place under exclude in [follow]"
         )
         yield Finding(code="files-emptied", severity=Severity.INFO, message=message)
     if state.set_aside:
-        container, folder = _printable(report.container), _printable(state.set_aside[0])
+        container, folder = printable(report.container), printable(state.set_aside[0])
         message = (
-            f"files that only {follower} had were set aside in {_listed(state.set_aside, len(state.set_aside))}; "
+            f"files that only {follower} had were set aside in {listed(state.set_aside, len(state.set_aside))}; "
             f"on {follower}, get a folder with: docker cp {quote(f'{container}:{folder}')} ~/ ; "
             f"then delete it: docker exec {quote(container)} rm -r {quote(folder)}"
         )
         yield Finding(code="files-set-aside", severity=Severity.INFO, message=message)
 
 
-def edited(state: CopiedFiles, machine: str) -> str:
-    return f"files that were changed or added on {machine} are kept: {_listed(state.edited, state.edited_count)}"
+def _edited(state: CopiedFiles, machine: str) -> str:
+    return f"files that were changed or added on {machine} are kept: {listed(state.edited, state.edited_count)}"
+
+
+def _emptied(state: CopiedFiles, machine: str) -> str | None:
+    places = listed(state.emptied, len(state.emptied))
+    return f"{machine} keeps the files of places that are empty or missing on the source: {places}" if places else None
+
+
+def _held(state: CopiedFiles, machine: str) -> str:
+    counts = listed([f"{each.files} of {each.place}" for each in state.held], len(state.held))
+    return f"most files of a mount are gone on the source, and {machine} still has them: {counts}"
+
+
+def _busy(paths: Sequence[str], machine: str) -> str:
+    return f"{machine} has no current copy of SQLite files that change too fast: {listed(paths, len(paths))}"
 
 
 def _way_out(own: Relation, report: FilesReport) -> str:
     """The texts name both machines, because an alert is read on neither."""
     follower = _follower(own)
     source = own.peer if own.stage is Stage.FOLLOWER else "the source"
-    log = f"docker logs {quote(_printable(report.container))}"
+    log = f"docker logs {quote(printable(report.container))}"
     exclude = Hint("list it under exclude in [follow], then: haop up", "up")
     match report.state.obstacle:
         case Obstacle.SOURCE:
@@ -80,7 +128,7 @@ def _way_out(own: Relation, report: FilesReport) -> str:
                 "up",
             )
         case Obstacle.DISK:
-            kept = f"docker exec {quote(_printable(report.container))} du -h -d 1 /store/kept"
+            kept = f"docker exec {quote(printable(report.container))} du -h -d 1 /store/kept"
             room = f"make room on the disk of {follower}; deleted files take some, too: {kept}"
             return f"{room}; to go without a folder or volume, " + exclude
         case Obstacle.APPLICATION:
@@ -96,12 +144,13 @@ def _follower(own: Relation) -> str:
     return "this follower" if own.stage is Stage.FOLLOWER else f"the follower {own.peer}"
 
 
-def _listed(names: Sequence[str], count: int) -> str:
+def listed(names: Sequence[str], count: int) -> str:
+    """The first of `count` names, for display."""
     shown = names[:_MOST_NAMES]
-    text = ", ".join(map(_printable, shown))
+    text = ", ".join(map(printable, shown))
     return f"{text} and {count - len(shown)} more" if count > len(shown) else text
 
 
-def _printable(text: str) -> str:
-    """The application's users choose the names of files, which need not even be UTF-8."""
+def printable(text: str) -> str:
+    """Make a file's name safe for a terminal: users choose it, and it need not even be UTF-8."""
     return one_line(shortened(text.encode(errors="backslashreplace").decode()))

@@ -16,6 +16,7 @@ class LocalFiles:
     def __init__(self, place: Mounted, lines_file: str) -> None:
         self.folder = Path(place.path)
         self._place = place
+        self.is_compose_folder = place.name == COMPOSE_FOLDER
         self.lines_file = lines_file.removeprefix(f"{place.location}/")  # absolute if it is in another place
 
     def create(self) -> None:
@@ -46,9 +47,24 @@ class LocalFiles:
                 return found
         return None
 
+    def is_file(self, path: str) -> bool:
+        found = self.status(path)
+        return bool(found and stat.S_ISREG(found.st_mode))
+
+    def holes(self, path: str) -> int:
+        """The bytes of a sparse file that take no room on the disk."""
+        found = self.status(path)
+        return max(0, found.st_size - found.st_blocks * 512) if found else 0
+
+    def move_in(self, file: Path, path: str) -> None:
+        """Rename a file of the same file system to this path."""
+        if (parent := (self.folder / path).parent).resolve() != parent:
+            raise HaopError(f"{path} is behind a symbolic link on the follower")
+        file.replace(self.folder / path)
+
     def may_have_lines(self, path: str, size: int) -> bool:
         """Another place may have a Compose file as an upload, which must stay as it is."""
-        is_compose_file = self._place.name == COMPOSE_FOLDER and path.endswith(compose_files.SUFFIXES)
+        is_compose_file = self.is_compose_folder and path.endswith(compose_files.SUFFIXES)
         return (is_compose_file or path == self.lines_file) and size <= compose_files.LARGEST_BYTES
 
     def text(self, path: str) -> bytes | None:

@@ -38,6 +38,10 @@ class Places:
     folder: str = ""  # of the Compose project; it shows a rename
     declined: tuple[str, ...] = ()  # names of mounts that cannot be copied, as the plan has said
 
+    def has(self, name: str, location: str) -> bool:
+        """Whether a mount was chosen before, under this name or as a part of another place."""
+        return any(each.name == name for each in self.places) or self.includes(location)
+
     def includes(self, location: str) -> bool:
         """Whether a volume or a folder is copied, as a place or as a part of one."""
         if any(map(Path(location).is_relative_to, self.private)):

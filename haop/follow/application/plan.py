@@ -11,15 +11,16 @@ from pathlib import Path
 from haop.adoption import override
 from haop.adoption.record import Override
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.follow.application import declared, recording, room
+from haop.follow.application import declared, private_parents, recording, room
 from haop.follow.application.declared import Mount, Site
+from haop.follow.application.findings import listed
 from haop.follow.application.limits import Limits
 from haop.follow.application.places import COMPOSE_FOLDER, KEPT_DAYS, Places, is_excluded, unused_entries
 from haop.follow.application.sizes import Size, nearest_visible
 from haop.follow.application.survey import OF_DATABASE, UNDECLARED, Found, Survey
 from haop.model.text import size
 
-_EXCLUDED = "excluded"
+_EXCLUDED, _NEW = "excluded", "new; to add it: haop follow --files"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,6 +56,7 @@ def make(
     exclude: tuple[str, ...],
     earlier: Places | None,
     shares_engine: bool,
+    adds_places: bool,
 ) -> Plan:
     """Choose the places.
 
@@ -66,6 +68,7 @@ def make(
         exclude: that of both machines.
         earlier: this machine's record, if it has one.
         shares_engine: whether the source runs on this machine's Docker.
+        adds_places: whether places that `earlier` lacks are copied, too. The source alone must not decide that.
     """
     site, own = Site.of(lines.project), _own_sources(lines)
     taken = {each.location: "the same place on both machines" for each in survey.places if shares_engine}
@@ -79,13 +82,16 @@ def make(
             declined[name] = f"here, {location} is {why}"
         elif location in taken:
             declined[name] = taken[location]
+        elif earlier and not adds_places and not earlier.has(name, location):
+            omitted[name] = _NEW
         else:
             taken[location] = f"here the same as {name}"
     names = [each.name for each in found if each.name not in omitted | declined]
     sizes = measure(names)
     files = [name for name in names if not sizes[name].is_folder]
     omitted |= declined | dict.fromkeys(files, "no folder")
-    lasting = [name for name, why in omitted.items() if why not in {_EXCLUDED, OF_DATABASE, UNDECLARED}]
+    lasting = [name for name, why in omitted.items() if why not in {_EXCLUDED, _NEW, OF_DATABASE, UNDECLARED}]
+    lasting += [name for name in (earlier.declined if earlier else ()) if omitted.get(name) == _NEW]
     record = recording.of([each for each in found if each.name not in files], names, limit, lasting)
     return Plan(survey=survey, record=record, exclude=exclude, omitted=omitted, earlier=earlier, sizes=sizes)
 
@@ -135,8 +141,12 @@ def lines(plan: Plan) -> Iterator[str]:
         elif entry not in plan.omitted:
             yield f"not copied: {entry} ({_EXCLUDED})"
     yield "never copied: PostgreSQL's data, haop's folder and backups, sockets, system paths, a home's hidden files"
-    yield f"replaced and deleted files are kept here for {KEPT_DAYS} days"
-    yield "files are copied while in use, so those of another database, such as SQLite or Redis, may be inconsistent"
+    yield f"replaced and deleted files are kept here for {KEPT_DAYS} days, with a few versions of a file for each day"
+    if databases := [f"{name}/{path}" for name in plan.chosen for path in plan.sizes[name].sqlite_files]:
+        yield f"SQLite files, each copied together with its journals: {listed(databases, len(databases))}"
+    yield "files are copied while in use, so those of another database, such as Redis, may be inconsistent"
+    for place in private_parents.exposed(plan.survey, plan.record):
+        yield f"unlike on the source, all users can reach {place.location}; to prevent that, close a folder above it"
     if plan.survey.images:
         yield f"get the images of {', '.join(each.service for each in plan.survey.images)}"
 

@@ -6,11 +6,14 @@ and removes the daemon when that connection ends or falls silent. Each connectio
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
 
-from haop.project import relation
+from haop.project import copied_files, relation
 
 GUARD_SOCKET = f"{relation.FOLDER}/files"
 REQUEST = f"{relation.FOLDER}/round"  # a command writes a new word into it, to get a round at once
+LAST = "last-"  # begins that word if a promotion follows the round
 DAEMON_PORT = 8873  # on the loopback interface of the source's link
 BEAT_SECONDS, SILENT_SECONDS = 5.0, 30.0
 STORE = "/store"  # the follower's volume for kept files
@@ -32,6 +35,21 @@ class Inherited:
     until: float  # by the other machine's clock
     edited: tuple[str, ...]  # of these it had its own version
     hidden: Mapping[str, tuple[str, ...]]  # as in `CopiedFiles`
+    edited_count: int | None = None  # None: 0.4.0 sends only the names that `haop status` shows
+
+    @property
+    def has_all_edits(self) -> bool:
+        if self.edited_count is None:
+            return len(self.edited) < copied_files.SHOWN_EDITS
+        return len(self.edited) == self.edited_count
+
+    @classmethod
+    def of(cls, records: Path) -> Self | None:
+        """Read this machine's last state as a follower; None if it never was one."""
+        if not (state := copied_files.read(records)):
+            return None
+        edited, count = copied_files.all_edits(records, state), state.edited_count
+        return cls(term=state.term, until=state.source_time, edited=edited, edited_count=count, hidden=state.hidden)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +59,7 @@ class Served:
     group: int
     modules: Mapping[str, Module | None]  # by the names of the places; None: the source excludes it
     inherited: Inherited | None = None
+    acknowledged: tuple[float, ...] = ()  # the times of held deletions that may be carried out
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,11 +14,11 @@ from haop.docker import volumes
 from haop.docker.containers import GUEST, Containers
 from haop.endpoint import guest
 from haop.errors import CommandFailed
-from haop.follow.application import coverage, findings, logins
+from haop.follow.application import coverage, findings, logins, reporting, service_images
 from haop.follow.config import link_of
 from haop.follow.findings import follow_command
 from haop.model.hint import only_up
-from haop.project import Project, copied_files, relation
+from haop.project import Project, copied_files, relation, running_services
 from haop.project.copied_files import CopiedFiles, FilesReport
 from haop.project.relation import Relation
 
@@ -44,6 +44,8 @@ class Readiness:
     copies_files: bool
     problems: tuple[Problem, ...]
     is_password_checked: bool
+    are_images_compared: bool = False  # a source of 0.4.0 does not report them
+    uncopied: tuple[str, ...] = ()  # mounts that haop cannot copy
 
     @property
     def fails(self) -> bool:
@@ -57,20 +59,29 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
     own, link, lines = relation.read(project.records), link_of(project.spec), hand_over.lines_of(project)
     if not (own and link and lines):
         return None
+    reporting.ask_source(project)
     problems = [*of_copy(project, own)] if link.files else []
     with cluster.connected(node) as session:
         verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
     stack = Stack(project.spec.name, own, lines, cluster.runtime.containers(node))
     of_stack, is_password_checked = stack.examine(verifiers)
-    return Readiness(copies_files=link.files, problems=(*problems, *of_stack), is_password_checked=is_password_checked)
+    if stale := service_images.ServiceImages(project, cluster.runtime.containers(node)).stale():
+        hint = service_images.way_out(stale, own) + ("" if link.files else " --files")
+        problems.append(Problem("image", service_images.summary(stale, own), hint))
+    return Readiness(
+        copies_files=link.files,
+        problems=(*problems, *of_stack),
+        is_password_checked=is_password_checked,
+        are_images_compared=bool(running_services.of_source(project.records)),
+        uncopied=tuple(coverage.uncopyable(project)),
+    )
 
 
 def of_copy(project: Project, own: Relation) -> Iterator[Problem]:
     now = time.time()
     state = copied_files.of_term(project.records, own.term) or CopiedFiles(term=own.term, since=now)
-    if state.copied_at is None or findings.is_old(state, now):
-        report = FilesReport(state=state, container=copied_files.container_name(project.spec.name), at=now)
-        finding = findings.too_old(own, report)
+    report = FilesReport(state=state, container=copied_files.container_name(project.spec.name), at=now)
+    for finding in [findings.too_old(own, report)] if state.copied_at is None else findings.problems(own, report):
         yield Problem("files", finding.message, finding.hint)
     for finding in coverage.of_follower(project, own):
         if finding.code == coverage.NOT_COPIED:

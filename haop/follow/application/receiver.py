@@ -5,6 +5,7 @@ import os
 import signal
 import sys
 import time
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -13,14 +14,15 @@ from typing import Any
 from haop.errors import HaopError
 from haop.follow import channel
 from haop.follow.application import tunnel
-from haop.follow.application.protocol import REQUEST, STORE, TASK, Served, Task
+from haop.follow.application.differences import Differences
+from haop.follow.application.protocol import LAST, REQUEST, STORE, TASK, Served, Task
 from haop.follow.application.room import NoRoom
 from haop.follow.application.store import Store
 from haop.follow.application.update import Update
 from haop.follow.config import RECORDS
 from haop.model.service import Endpoint
 from haop.project import copied_files, relation
-from haop.project.copied_files import Obstacle
+from haop.project.copied_files import HeldDeletion, Obstacle
 from haop.project.record_file import RecordFile
 from haop.project.relation import Stage
 from haop.system.clock import scaled
@@ -29,7 +31,6 @@ from haop.system.tolerance import tolerated
 _LOG = logging.getLogger("haop.follow")
 _PAUSE_SECONDS, _RETRY_SECONDS, _POLL_SECONDS, _PROGRESS_SECONDS = 30.0, 5.0, 0.1, 2.0
 _LIFE_SECONDS = 600.0  # Docker mounts the places anew at each start, so a replaced folder or a new disk is noticed
-_MOST_NAMES = 50
 
 
 class Receiver:
@@ -51,13 +52,13 @@ class Receiver:
                 return
             try:
                 with tunnel.daemon(self._records, peer) as served:
-                    self.copy(url, served, begun)
+                    self.copy(url, served, begun, is_last=request.startswith(LAST) and request != self._state.answered)
             except HaopError as error:
                 self._publish(obstacle=Obstacle.SOURCE, problem=error.message)
             self._publish(answered=request, work="", set_aside=self._store.set_aside())
             self._pause()
 
-    def copy(self, url: str, served: Served, begun: float) -> None:
+    def copy(self, url: str, served: Served, begun: float, *, is_last: bool) -> None:
         """One round. A place that fails does not keep the others from being copied."""
         if self._state.obstacle is Obstacle.SOURCE:
             self._publish(obstacle=None, problem=None)
@@ -65,11 +66,12 @@ class Receiver:
         with tolerated("kept files were not removed", OSError):
             self._store.expire(begun)
         result: dict[str, Any] = {"obstacle": None, "problem": None, "copied_at": begun, "source_time": served.at}
-        found, hidden = {}, {}
+        served = replace(served, acknowledged=(*served.acknowledged, *copied_files.acknowledged(self._records)))
+        found, hidden, busy = {}, {}, []
         for place in self._task.places:
             update = Update(self._task, place, self._store, self._note)
             try:
-                update.run(url, served)
+                update.run(url, served, is_last=is_last)
             except (HaopError, OSError) as error:
                 obstacle = Obstacle.DISK if isinstance(error, NoRoom) else Obstacle.OTHER
                 result = {"obstacle": obstacle, "problem": _printable(f"{place.name}: {error}")}
@@ -77,19 +79,33 @@ class Receiver:
                 found[place.name] = update.found
             if update.hidden:
                 hidden[place.name] = update.hidden
+            busy += [_printable(f"{place.name}/{path}") for path in update.busy]
+        result["held"] = tuple(self._held(found))
+        # A failed round may not have tried the files again.
+        earlier = self._state.busy if result["obstacle"] else {}
+        result["busy"] = {**earlier, **{path: self._state.busy.get(path, begun) for path in busy}}
         if not result["obstacle"]:
             result["hidden"] = hidden
         if len(found) == len(self._task.places):  # else what the last round has found still holds
             edited = [f"{name}/{path}" for name, each in found.items() for path in each.edited]
             edited += [f"{name}/{path}" for name, each in found.items() for path in each.added]
+            with tolerated("the names of the edited files were not recorded", OSError):
+                copied_files.record_edits(self._records, self._task.term, edited)
             result |= {
                 "files": sum(each.files for each in found.values()),
                 "bytes": sum(each.bytes for each in found.values()),
-                "edited": tuple(map(_printable, edited[:_MOST_NAMES])),
+                "edited": tuple(map(_printable, edited[: copied_files.SHOWN_EDITS])),
                 "edited_count": len(edited),
                 "emptied": tuple(name for name, each in found.items() if each.is_emptied),
             }
         self._publish(**result)
+
+    def _held(self, found: Mapping[str, Differences]) -> Iterator[HeldDeletion]:
+        for place in self._task.places:
+            if not (compared := found.get(place.name)):
+                yield from (each for each in self._state.held if each.place == place.name)
+            elif compared.held:
+                yield HeldDeletion(place=place.name, path=place.path, files=compared.held, at=compared.held_at)
 
     def _pause(self) -> None:
         seconds = _RETRY_SECONDS if self._state.obstacle is Obstacle.SOURCE else _PAUSE_SECONDS

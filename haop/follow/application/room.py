@@ -4,7 +4,6 @@ import os
 from pathlib import Path
 
 from haop.errors import HaopError
-from haop.model.text import size
 
 _LEAST_BYTES, _MOST_BYTES = 2**30, 10 * 2**30
 _MOST_INODES = 100_000
@@ -45,7 +44,6 @@ class Budget:
     def __init__(self, place: Path, store: Path) -> None:
         self._place, self._store = place.stat().st_dev, store.stat().st_dev
         self._left = {self._place: left(place), self._store: left(store)}
-        self._refused_files = self._refused_bytes = 0
 
     def take(self, *, arriving: int | None, kept: int | None) -> bool:
         """Whether there is room for a new file and a kept one of these sizes."""
@@ -54,14 +52,6 @@ class Budget:
             if length is not None:
                 after[disk] = (after[disk][0] - length - _BLOCK, after[disk][1] - 1)
                 if min(after[disk]) < 0:
-                    self._refused_files += 1
-                    self._refused_bytes += (arriving or 0) + (kept or 0)
                     return False
         self._left = after
         return True
-
-    def require_all(self) -> None:
-        """Raises `NoRoom` if a file was refused."""
-        if count := self._refused_files:
-            files = "1 file" if count == 1 else f"{count} files"
-            raise NoRoom(f"{files} of {size(self._refused_bytes)} would take the disk's reserve for the database")

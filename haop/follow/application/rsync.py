@@ -15,10 +15,10 @@ from haop.follow.application import room
 from haop.system import programs
 
 # No devices, sockets or extended attributes, which hold capabilities. Times count to the nanosecond, because an
-# application may rewrite a file within a second.
+# application may rewrite a file within a second. Without its ACL, a file's mask would become the rights of its group.
 _ATTRIBUTES = (
     *("--links", "--perms", "--times", "--owner", "--group", "--numeric-ids", "--chmod=Fug-s"),
-    *("--omit-dir-times", "--modify-window=-1", "--sparse"),
+    *("--omit-dir-times", "--modify-window=-1", "--sparse", "--acls"),
 )
 _LISTING = ("--dry-run", "-ii", "--out-format=|%i|%l|%M|%n|")
 _ESCAPE = re.compile(rb"\\#([0-7]{3})")
@@ -27,6 +27,8 @@ _IN_THE_WAY = re.compile(r"could not make way for new [a-z ]+: (.+)")
 _BLOCKED = "!!"  # in place of a change, which rsync does not list then
 _NO_MODULE, _SOME_FAILED, _SOME_VANISHED = 5, 23, 24  # its exit codes
 _STAGED = "staged"
+_SILENT_SECONDS = 120
+_CHECKSUM_BYTES, _CHECKSUM_FILES = 2**20, 20  # in a second, on a busy disk
 FOLDER = "folder"  # the version of each folder
 
 
@@ -61,6 +63,10 @@ class Entry(NamedTuple):
         return self.change[0] == "."
 
     @property
+    def has_other_checksum(self) -> bool:
+        return self.is_file and self.change[2] == "c"
+
+    @property
     def is_same(self) -> bool:
         return self.has_same_content and self.change[2] == " "
 
@@ -70,8 +76,12 @@ class Entry(NamedTuple):
 
 
 def modified(found: os.stat_result) -> str:
-    """As the list has it; such texts sort by time."""
-    return time.strftime("%Y/%m/%d-%H:%M:%S", time.gmtime(found.st_mtime_ns // 10**9))
+    return listed_time(found.st_mtime_ns // 10**9)
+
+
+def listed_time(seconds: float) -> str:
+    """A time as rsync's list has it; such texts sort by time."""
+    return time.strftime("%Y/%m/%d-%H:%M:%S", time.gmtime(seconds))
 
 
 @dataclass(slots=True)
@@ -87,19 +97,26 @@ class Client:
         """Pass on each file of either side."""
         self._list(("--recursive", "--delete"), folder, note)
 
-    def with_same_content(self, paths: Collection[str], folder: Path) -> set[str]:
-        """Those that differ only in their time or owner."""
+    def compare_files(self, paths: Collection[str], folder: Path, *options: str) -> list[Entry]:
+        """The entries of those paths that the source still has."""
         entries: list[Entry] = []
         if paths:
-            with _chosen(paths, self.scratch) as options:
-                self._list(("--checksum", *options), folder, entries.append)
-        return {entry.path for entry in entries if entry.has_same_content}
+            with _chosen(paths, self.scratch) as chosen:
+                self._list((*options, *chosen), folder, entries.append)
+        return [entry for entry in entries if not entry.is_folder]
 
-    def fetch(self, paths: Collection[str], folder: Path, partial: Path, note: Callable[[int], None]) -> None:
+    def compare_checksums(self, files: Collection[Entry], folder: Path) -> list[Entry]:
+        """As `compare_files`, by content. rsync sends nothing while it reads, so the time limit must grow."""
+        seconds = _SILENT_SECONDS + sum(each.size for each in files) // _CHECKSUM_BYTES + len(files) // _CHECKSUM_FILES
+        return self.compare_files([each.path for each in files], folder, "--checksum", f"--timeout={seconds}")
+
+    def fetch(
+        self, paths: Collection[str], folder: Path, partial: Path, note: Callable[[int], None], *options: str
+    ) -> None:
         """`note` gets the bytes so far, at least every second while they arrive; it may raise to end the transfer."""
         if paths:
-            with _chosen(paths, self.scratch) as options:
-                self._run((f"--temp-dir={partial}", "--info=progress2", *options), folder, _progress(note))
+            with _chosen(paths, self.scratch) as chosen:
+                self._run((f"--temp-dir={partial}", "--info=progress2", *options, *chosen), folder, _progress(note))
 
     @contextmanager
     def staged(self, paths: Collection[str]) -> Iterator[dict[str, Path]]:
@@ -109,8 +126,7 @@ class Client:
         folder.mkdir()
         try:
             self.fetch(paths, folder, folder, lambda _done: room.require(folder))
-            files = {path: folder / path for path in paths}
-            yield {path: file for path, file in files.items() if file.is_file() and file.resolve() == file}
+            yield arrived(paths, folder)
         finally:
             shutil.rmtree(folder)
 
@@ -148,7 +164,7 @@ class Client:
                 errors.append(line)
             read(line)
 
-        network = ("--timeout=120", "--sockopts=TCP_NODELAY")
+        network = (f"--timeout={_SILENT_SECONDS}", "--sockopts=TCP_NODELAY")
         argv = ("rsync", *_ATTRIBUTES, *network, *self.options, *options, f"{self.url}/", f"{folder}/")
         try:
             programs.watch(argv, read_all, environment={"TZ": "UTC"})
@@ -160,6 +176,12 @@ class Client:
                 raise HaopError("the source has not served it; it may have become a symbolic link there") from error
             elif error.returncode != _SOME_VANISHED:
                 raise HaopError(reason) from error
+
+
+def arrived(paths: Collection[str], folder: Path) -> dict[str, Path]:
+    """The regular files that a fetch of these paths has put into an empty folder."""
+    files = {path: folder / path for path in paths}
+    return {path: file for path, file in files.items() if os.path.isfile(file) and file.resolve() == file}  # noqa: PTH113 - it never raises
 
 
 def copy(paths: Collection[str], folder: Path, target: Path, scratch: Path, note: Callable[[int], None]) -> None:

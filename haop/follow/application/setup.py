@@ -8,22 +8,24 @@ from pathlib import Path
 from haop.adoption import copy as copies
 from haop.adoption import override, renamed
 from haop.adoption.copy import Copy
+from haop.adoption.hand_over import lines_of
 from haop.adoption.record import Record
 from haop.cluster import Cluster
 from haop.docker import helpers
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.follow import images
-from haop.follow.application import containers, limits, places, plan, sizes, survey
+from haop.follow.application import containers, limits, places, plan, private_parents, reporting, sizes, survey
 from haop.follow.application.declared import PROJECT, Site
 from haop.follow.application.plan import Plan
+from haop.follow.application.service_images import ServiceImages, summary, way_out
 from haop.follow.application.sizes import Size
 from haop.follow.application.survey import Survey
 from haop.follow.config import Link, link_of
 from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
-from haop.project import records_of, toml_text
+from haop.project import Project, records_of, relation, toml_text
 from haop.project.record_file import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
@@ -96,7 +98,14 @@ def with_node_mounts(text: str, found: Survey, copy: Copy) -> str:
 
 
 def examine(
-    remote: Remote, offer: Offer, root: Path, spec: ClusterSpec, adoption: Record, *, progress: Progress
+    remote: Remote,
+    offer: Offer,
+    root: Path,
+    spec: ClusterSpec,
+    adoption: Record,
+    *,
+    adds_places: bool,
+    progress: Progress,
 ) -> Plan:
     """Plan the copy for the follower in `root`. Changes nothing.
 
@@ -122,6 +131,7 @@ def examine(
         exclude=exclude,
         earlier=places.record(records_of(root)).read() if adoption == Record.read(root) else None,
         shares_engine=helpers.is_running(docker, offer.container),
+        adds_places=adds_places,
     )
     for file in copies.missing_files(lines):
         if not made.brings(file):
@@ -139,6 +149,7 @@ def copy(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     adoption = Record.read(project.root)
     assert adoption
     assert adoption.override
+    private_parents.create(chosen.survey, chosen.record, node_image(project.spec))
     places.record(project.records).write(chosen.record)
     containers.copy_now(cluster, progress)
     if missing := copies.missing_files(adoption.override):
@@ -149,9 +160,17 @@ def copy(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     plan.verify(chosen, adoption.override, limits.of(project.root, project.spec, adoption))
 
 
-def provide_images(cluster: Cluster, chosen: Plan, remote: Remote, operator: Operator) -> None:
-    adoption = Record.read(cluster.project.root)
-    assert adoption
-    assert adoption.override
-    for image in chosen.survey.images:
-        images.provide_for_service(remote, image, adoption.override.project, operator)
+def renew_images(project: Project, operator: Operator, chosen: Plan | None = None) -> None:
+    """Get the images that the source runs; with a plan, also those of its other services. A failure is a warning."""
+    own, lines = relation.read(project.records), lines_of(project)
+    if not (own and lines):
+        return
+    reporting.ask_source(project)
+    present = ServiceImages(project, Containers("", None))
+    for image, why in present.renew(present.stale(), own.url, operator).items():
+        operator.warn(f"{summary([image], own)}: {why}", way_out([image], own))
+    settled = {each.name for each in present.to_start()}
+    if chosen and own.url:
+        for each in chosen.survey.images:
+            if Site.of(lines.project).named(each.name).removesuffix(":latest") not in settled:
+                images.provide_for_idle_service(Remote.parse(own.url), each, lines.project, operator)

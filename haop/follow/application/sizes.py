@@ -16,9 +16,19 @@ from haop.follow.application.places import Place, Places, excluded_in
 
 _BLOCK = 4096
 # For BusyBox too: the nodes' image is the one that both machines have.
-_FUNCTION = """measure() {
+# A sparse file counts with its blocks. Only a file of whole pages can be SQLite's, so few headers are read.
+_FUNCTION = r"""measure() {
     if [ -L "$1" ] || { [ -e "$1" ] && [ ! -d "$1" ]; }; then echo 0 0 0; return; fi
-    nice find "$@" -type f -exec stat -c %s {} + 2>/dev/null | awk '{ n += $1 } END { printf "%.0f %d 1\\n", n, NR }'
+    nice find "$@" -type f -exec stat -c '%s %b %n' {} + 2>/dev/null | awk '
+        { n += $1 > 1048576 && $1 > $2 * 1024 ? $2 * 512 : $1 }
+        $1 > 0 && $1 % 512 == 0 { sub(/^[0-9]+ [0-9]+ /, ""); print "file", $0 }
+        END { printf "sum %.0f %d 1\n", n, NR }' | while read -r kind rest; do
+        if [ "$kind" = sum ]; then
+            echo "$rest"
+        elif [ -f "$rest" ] && head -c 15 -- "$rest" 2>/dev/null | grep -q 'SQLite format 3'; then
+            printf 'sqlite %s\n' "${rest#"$1"/}"
+        fi
+    done
 }"""
 
 
@@ -27,6 +37,7 @@ class Size:
     bytes: int = 0
     files: int = 0
     is_folder: bool = True
+    sqlite_files: tuple[str, ...] = ()
 
     @property
     def on_disk(self) -> int:
@@ -60,11 +71,11 @@ def measure(places: Places, exclude: Collection[str], image: str) -> dict[str, S
     container = temporary.container(client, image, ("sh", "-c", "\n".join(script)), host, user="0")
     with translate_errors("measure the application's files"), container as created:
         code, output = temporary.run(client, created)
-    rows = re.findall(r"(?m)^(\d+) (\d+) ([01])$", output)
+    rows = re.findall(r"(?m)^((?:sqlite .*\n)*)(\d+) (\d+) ([01])$", output)
     if code or len(rows) != len(names):
         raise HaopError(f"cannot measure the application's files: {output}", hint="to do without them: --no-files")
-    for name, (size, files, is_folder) in zip(names, rows, strict=True):
-        found[name] = Size(int(size), int(files), is_folder == "1")
+    for name, (databases, size, files, is_folder) in zip(names, rows, strict=True):
+        found[name] = Size(int(size), int(files), is_folder == "1", tuple(re.findall("sqlite (.*)", databases)))
     return found
 
 

@@ -3,25 +3,32 @@
 Compose is not given the adopted service: it would wait for that one's next health check, and might replace it.
 """
 
+import logging
 import shlex
 import time
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import cached_property
 
 from haop.adoption import application, override
 from haop.adoption.hand_over import lines_of
 from haop.adoption.record import Override
 from haop.adoption.start import command as compose_command
 from haop.docker import other_project
+from haop.docker.containers import Containers
 from haop.docker.other_project import Container
 from haop.errors import DeadlineExceeded, HaopError
+from haop.follow.application import places, stale_services, stopping
+from haop.follow.application.service_images import Needed, ServiceImages
 from haop.model.hint import Hint
-from haop.project import Project
+from haop.project import Project, running_services
 from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
+_LOG = logging.getLogger(__name__)
 _STEADY_SECONDS, _RECOVERED_SECONDS = 5.0, 25.0  # for which a container must run; the latter once it has crashed
 _SETTLE_SECONDS, _HEALTH_SECONDS = 35.0, 600.0
 
@@ -45,6 +52,10 @@ class Application:
         self._project, self._ran = project, ran
         self._services: list[str] | None = None
 
+    @cached_property
+    def _images(self) -> ServiceImages:
+        return ServiceImages(self._project, Containers("", None))
+
     @property
     def _lines(self) -> Override:
         lines = lines_of(self._project)
@@ -67,10 +78,36 @@ class Application:
         """The services that ran there, and that the Compose files here lack."""
         return [name for name in self._ran if name not in self._wanted()]
 
+    def get_images(self, url: str | None, progress: Progress) -> dict[Needed, str]:
+        """Get the images that the source ran. Returns the failures, with reasons."""
+        return self._images.renew(self._images.stale(self._images.to_start()), url, progress)
+
+    @contextmanager
+    def with_images(self, url: str | None, progress: Progress, *, starts: bool, is_repeat: bool) -> Iterator[None]:
+        """After the promotion: get the source's images if possible, and after the block record each stale service."""
+        needed, rebuilt = self._images.to_start(), []
+        with tolerated("the application's images were not renewed", HaopError, OSError):
+            # What the operator has started since the promotion may be a newer version.
+            renews = starts and not (is_repeat and stopping.running_services(self._project))
+            for image, why in self.get_images(url, progress).items() if renews else ():
+                _LOG.warning("the image that the source ran for %s is not here: %s", ", ".join(image.services), why)
+                if image.builder and places.copied(self._project):  # the copied files are newer than the old image
+                    with tolerated(f"{image.builder} was not built"), progress.step(f"build {image.builder}"):
+                        application.build(self._lines.project, image.builder)
+                        rebuilt.append(image)
+        try:
+            yield
+        finally:
+            with tolerated("the application's images were not examined", HaopError, OSError):
+                if needed:
+                    stale_services.record(self._project, needed, rebuilt)
+                if not starts or stopping.running_services(self._project):  # else the repeat needs the report
+                    running_services.forget_source(self._project.records)
+
     def create(self, progress: Progress) -> None:
         with progress.step("get the application's images; create its containers"):
             if services := self._wanted():
-                application.create(self._lines.project, *services)
+                application.create(self._lines.project, *services, keeps_images=bool(self._images.to_start()))
 
     def start(self, progress: Progress) -> None:
         with progress.step("start the application"):
@@ -79,7 +116,7 @@ class Application:
                     for each in docker.containers():
                         if each.service in services and each.state == "restarting":  # Docker may wait for a minute
                             docker.stop(each)
-                application.start(self._lines.project, *services)
+                application.start(self._lines.project, *services, keeps_images=bool(self._images.to_start()))
 
     def require_running(self, progress: Progress) -> None:
         """Wait for the health checks. Raises `HaopError` if a service has failed."""

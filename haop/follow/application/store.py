@@ -7,24 +7,38 @@ import sqlite3
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
+from enum import StrEnum, auto
 from pathlib import Path
 
 from haop.follow.application.places import KEPT_DAYS
 
 KEPT, SET_ASIDE = "kept", "set-aside"  # only the first expires
 ARRIVING = "arriving"  # in place of a version, while rsync may replace the file
-_DAY_SECONDS = 86400
+DAY_SECONDS = 86400
 # A log changes in each round, and all its versions would fill the disk.
 _VERSIONS_A_DAY, _BYTES_A_DAY = 10, 10 * 2**20
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS files (path BLOB PRIMARY KEY, version TEXT) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS replaced (path BLOB, day INTEGER, bytes INTEGER);
 CREATE INDEX IF NOT EXISTS replaced_path ON replaced (path);
+CREATE TABLE IF NOT EXISTS held (path BLOB PRIMARY KEY) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value REAL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS tried (path BLOB PRIMARY KEY, day INTEGER) WITHOUT ROWID;
 """
 _PUT = """
 INSERT INTO files VALUES (?, ?)
 ON CONFLICT (path) DO UPDATE SET version = excluded.version WHERE version <> excluded.version
 """
+
+
+class Fact(StrEnum):
+    """A number that is stored for each mount. Times are seconds since 1970."""
+
+    PEAK_FILES = auto()
+    PEAK_AT = auto()
+    HELD_AT = auto()  # when the present hold began; an acknowledgement names this time
+    CLEARED_UNTIL = auto()  # the time of the newest file whose deletion was acknowledged
+    COMPARED_UNTIL = auto()  # older files need no checksum
 
 
 class Manifest:
@@ -52,6 +66,12 @@ class Manifest:
         else:
             self._database.execute("DELETE FROM files WHERE path = ?", [os.fsencode(path)])
 
+    def expect(self, paths: Iterable[str]) -> None:
+        """Record durably that the source's versions are about to replace these files."""
+        for path in paths:
+            self.put(path, ARRIVING)
+        self.commit()
+
     def arriving(self) -> list[str]:
         rows = self._database.execute("SELECT path FROM files WHERE version = ?", [ARRIVING])
         return [os.fsdecode(path) for (path,) in rows]
@@ -65,6 +85,31 @@ class Manifest:
         self._database.execute("DELETE FROM replaced WHERE day <> ?", [_today()])
         rows = ((os.fsencode(path), _today(), size) for path, size in sizes)
         self._database.executemany("INSERT INTO replaced VALUES (?, ?, ?)", rows)
+
+    def fact(self, name: Fact) -> float:
+        """The stored number, or 0."""
+        row = self._database.execute("SELECT value FROM facts WHERE name = ?", [name]).fetchone()
+        return row[0] if row else 0
+
+    def set_fact(self, name: Fact, value: float) -> None:
+        if value != self.fact(name):
+            self._database.execute("REPLACE INTO facts VALUES (?, ?)", (name, value))
+
+    def held(self) -> set[str]:
+        """The files whose deletion was held back."""
+        return {os.fsdecode(path) for (path,) in self._database.execute("SELECT path FROM held")}
+
+    def hold(self, paths: set[str]) -> None:
+        if paths != self.held():
+            self._database.execute("DELETE FROM held")
+            self._database.executemany("INSERT INTO held VALUES (?)", ([os.fsencode(path)] for path in paths))
+
+    def begin_daily_attempt(self, path: str) -> bool:
+        """Record an attempt to fetch a file that seems too large; False if there was one today."""
+        self._database.execute("DELETE FROM tried WHERE day <> ?", [_today()])
+        added = self._database.execute("INSERT OR IGNORE INTO tried VALUES (?, ?)", (os.fsencode(path), _today()))
+        self.commit()
+        return bool(added.rowcount)
 
     def commit(self) -> None:
         self._database.commit()
@@ -100,7 +145,7 @@ class Store:
 
     def expire(self, now: float) -> None:
         for folder in self.folder.glob(f"{KEPT}/*"):
-            if folder.name < _name(now - KEPT_DAYS * _DAY_SECONDS):
+            if folder.name < _name(now - KEPT_DAYS * DAY_SECONDS):
                 shutil.rmtree(folder)
 
     def set_aside(self) -> tuple[str, ...]:
@@ -112,4 +157,4 @@ def _name(at: float) -> str:
 
 
 def _today() -> int:
-    return int(time.time() // _DAY_SECONDS)
+    return int(time.time() // DAY_SECONDS)

@@ -101,10 +101,14 @@ def _start_daemon(cluster: Cluster) -> Served:
     file_workers.start(docker, _daemon_name(cluster))
     modules: dict[str, Module | None] = {place.name: None for place in chosen.places}
     modules |= {place.name: Module(index=index, hidden=place.hidden) for index, place in enumerate(mounted)}
-    inherited = None
-    if state := copied_files.read(project.records):
-        inherited = Inherited(term=state.term, until=state.source_time, edited=state.edited, hidden=state.hidden)
-    return Served(at=time.time(), user=chosen.user, group=chosen.group, modules=modules, inherited=inherited)
+    return Served(
+        at=time.time(),
+        user=chosen.user,
+        group=chosen.group,
+        modules=modules,
+        inherited=Inherited.of(project.records),
+        acknowledged=copied_files.acknowledged(project.records),
+    )
 
 
 def _create(cluster: Cluster, docker: Containers, mounted: Sequence[Mounted], folders: Mapping[str, str]) -> None:

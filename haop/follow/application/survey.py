@@ -2,6 +2,7 @@
 
 import os
 import re
+import stat
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -25,8 +26,8 @@ from haop.project import CONFIG, Project
 
 UNDECLARED = "mounted, but not by the Compose files that haop knows"
 OF_DATABASE = "only the database mounts it"
-_ANONYMOUS = "an anonymous volume"
-_SERVICE = "com.docker.compose.service"
+ANONYMOUS, SINGLE_FILE = "an anonymous volume", "a single file outside the folder"
+SERVICE = "com.docker.compose.service"
 _SOCKETS = ("/run/postgresql", "/var/run/postgresql")
 _MOST_LINKS = 40
 
@@ -39,6 +40,7 @@ class Found:
     location: str
     leads_to: str  # the mount's source behind the symbolic links of the Compose folder, which the follower gets, too
     services: tuple[str, ...] = ()
+    is_private: bool = False  # a folder above it keeps other users out
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +50,7 @@ class Survey:
     places: tuple[Found, ...] = ()
     omitted: Mapping[str, str] = field(default_factory=dict)  # by name, with the reason
     exclude: tuple[str, ...] = ()
+    targets: tuple[tuple[str, str], ...] = ()  # of all declared mounts, each after its service
     of_database: tuple[Mount, ...] = ()
     database_image: str | None = None
     operator: int = 0
@@ -74,21 +77,22 @@ def of(project: Project, *, only_places: bool = False) -> Survey | None:
     except (OSError, UnicodeError) as error:
         return Survey(problem=str(error))
     docker, site = Containers("", None), Site.of(lines.project)
-    containers = [each for each in containers_of(docker, site) if each["Labels"].get(_SERVICE) != lines.service]
+    containers = [each for each in containers_of(docker, site) if each["Labels"].get(SERVICE) != lines.service]
     places, omitted = find(stack, site, limits.of(project.root, project.spec, adoption), containers)
     found = Survey(project=stack.project, places=places, omitted=omitted, exclude=_exclude(project))
     if only_places:
         return found
     users, used = {}, []
     for name, service in stack.services.items():
-        own = [each for each in containers if each["Labels"].get(_SERVICE) == name]
+        own = [each for each in containers if each["Labels"].get(SERVICE) == name]
         users[name] = tuple(sorted({*_users(docker, service, own)}))
-        image = images.find(docker, *(each["ImageID"] for each in own), site.named(service["image"]))
+        image = images.find(docker, site.named(service["image"]))
         if image or not service.get("profiles"):
             used.append(ServiceImage(service=name, name=service["image"], is_built="build" in service, theirs=image))
     of_database = tuple(each for each in stack.mounts if each.service == lines.service)
     return replace(
         found,
+        targets=tuple((each.service, each.target) for each in stack.mounts),
         of_database=of_database,
         database_image=stack.database_image,
         operator=os.geteuid(),
@@ -118,13 +122,15 @@ def find(
         elif mount.source in sockets:
             omitted[mount.name] = "the database's socket"
         elif mount.is_file or _is_file(location):
-            rest.append((mount.name, location, "a single file outside the folder"))
+            rest.append((mount.name, location, SINGLE_FILE))
         elif mount.service and mount.service not in stack.services:
             rest.append((mount.name, location, OF_DATABASE))
         else:
             new = Found(mount=mount, location=location, leads_to=_behind_links(source, limit.folder))
             known = places.get(location, new)
-            places[location] = replace(known, services=(*known.services, mount.service))
+            places[location] = replace(
+                known, services=(*known.services, mount.service), is_private=is_private(location)
+            )
             if known.leads_to != new.leads_to:
                 omitted[mount.name] = f"the same as {known.mount.name}, which is copied"
     for name, location, why in (*rest, *_undeclared(stack, site, limit, containers)):
@@ -133,9 +139,19 @@ def find(
     return tuple(places.values()), omitted
 
 
+def is_anonymous(volume: str) -> bool:
+    return bool(re.fullmatch(r"[0-9a-f]{64}", volume))
+
+
+def is_private(location: str) -> bool:
+    """Whether a folder above this path of the machine is closed to other users."""
+    parents = filter(os.path.exists, Path(location).parents) if location.startswith("/") else ()
+    return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
+
+
 def _why_not(mount: Mount, location: str, limit: Limits) -> str | None:
     if not mount.source:
-        return _ANONYMOUS
+        return ANONYMOUS
     if mount.storage:
         return limits.other_storage(mount.storage)
     with suppress(OSError):
@@ -158,8 +174,8 @@ def _undeclared(
     for container in containers:
         for mount in (each for each in container["Mounts"] if each["Type"] in {"bind", "volume"}):
             location = mount.get("Name") or os.path.realpath(mount["Source"])
-            if re.fullmatch(r"[0-9a-f]{64}", location):
-                yield f"{mount['Destination']} of {container['Labels'][_SERVICE]}", location, _ANONYMOUS
+            if is_anonymous(location):
+                yield f"{mount['Destination']} of {container['Labels'][SERVICE]}", location, ANONYMOUS
             elif container["State"] == "running" and location not in known and not _is_file(location):
                 yield location, location, limit.why_not(location) or UNDECLARED
 

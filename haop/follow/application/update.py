@@ -4,21 +4,26 @@ import os
 import shutil
 import stat
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
+from itertools import repeat
 from pathlib import Path
 
 from haop.errors import HaopError
-from haop.follow.application import compose_files, differences, room, rsync
-from haop.follow.application.differences import Change, Differences, Fate, History, folders_of
+from haop.follow.application import compose_files, databases, room, rsync
+from haop.follow.application.changes import Change, Fate, batches, folders_of
+from haop.follow.application.checksums import Suspects
+from haop.follow.application.differences import Comparison, Differences, History
 from haop.follow.application.local_files import LocalFiles
 from haop.follow.application.places import COMPOSE_FOLDER, excluded_in
-from haop.follow.application.protocol import PARTIAL, Mounted, Served, Task
-from haop.follow.application.store import ARRIVING, KEPT, SET_ASIDE, Manifest, Store
+from haop.follow.application.protocol import BEAT_SECONDS, PARTIAL, Mounted, Served, Task
+from haop.follow.application.store import KEPT, SET_ASIDE, Manifest, Store
 from haop.model.text import size
+from haop.system.waiting import meanwhile
 
 # An edit is noticed between batches, so each should take only seconds.
 _BATCH_BYTES, _BATCH_FILES = 2**26, 5000
+_DATABASE_ATTEMPTS, _SPARSE_ATTEMPTS = 3, 3
 
 
 class Update:
@@ -28,12 +33,14 @@ class Update:
         self._task, self._place, self._store, self._note = task, place, store, note
         self._local = LocalFiles(place, task.lines_file)
         self._partial = self._local.folder / PARTIAL
+        self._staging = self._partial / "staged"
         self._targets = {
             Fate.KEPT: store.new_folder(KEPT, place.location),
             Fate.SET_ASIDE: store.new_folder(SET_ASIDE, place.location),
         }
         self._fetched_bytes = self._wanted_bytes = 0
         self.found: Differences | None = None
+        self.busy: list[str] = []  # SQLite files of which no intact copy could be made; the earlier copies stay
         self.hidden: tuple[str, ...] = ()  # by either machine; empty if the source leaves out the whole place
 
     def recover(self) -> None:
@@ -42,8 +49,8 @@ class Update:
         with self._store.manifest(self._place.location, self._task.served_since) as manifest:
             self._finish(manifest)
 
-    def run(self, daemon: str, served: Served) -> None:
-        """Raises `HaopError` or `OSError` if the place is not complete."""
+    def run(self, daemon: str, served: Served, *, is_last: bool) -> None:
+        """Raises `HaopError` or `OSError` if the place is not complete. `is_last`: a promotion follows."""
         name = self._place.name
         if name not in served.modules:
             raise HaopError("the source does not have this place")
@@ -59,7 +66,10 @@ class Update:
         with self._store.manifest(self._place.location, self._task.served_since) as manifest:
             if name == COMPOSE_FOLDER and manifest.version(self._local.lines_file):
                 self._local.require_project()
-            self.found = differences.find(client, self._local, manifest, self._history(served), self._note_files)
+            suspects = Suspects(manifest, served.at, is_last=is_last)
+            comparison = Comparison(client, self._local, manifest, lambda work: self._note(f"{name}: {work}"))
+            self.found = comparison.run(self._history(served), suspects, served.acknowledged)
+            manifest.commit()
             if self.found.is_emptied and name == COMPOSE_FOLDER:  # the application may run on, in a renamed folder
                 raise HaopError("it is empty or gone on the source; after a rename, run haop up there")
             if self.found.has_other_attributes:
@@ -67,6 +77,9 @@ class Update:
             self._apply(self.found.changes, client, manifest)
             if client.failures:
                 raise HaopError(client.failures[0])
+            if self.busy and is_last:
+                raise HaopError(f"a program still writes to the SQLite file {self.busy[0]}")
+            suspects.record_success()
             manifest.complete()
 
     def _take_attributes(self, client: rsync.Client) -> None:
@@ -77,17 +90,13 @@ class Update:
         elif folder.stat().st_uid == self._task.user:
             client.fetch_attributes(folder, owner_stays=True)
 
-    def _note_files(self, count: int) -> None:
-        if count % 1000 == 0:
-            self._note(f"{self._place.name}: compared {count} files")
-
     def _history(self, served: Served) -> History:
         if self._task.served_term is None:
             return History()
         history, inherited = History(source_wins=self._place.name != COMPOSE_FOLDER), served.inherited
         if not inherited or inherited.term != self._task.served_term:
             return history
-        differing = frozenset(excluded_in(self._place.name, inherited.edited))
+        differing = frozenset(excluded_in(self._place.name, inherited.edited)) if inherited.has_all_edits else None
         hidden = inherited.hidden.get(self._place.name)
         if not hidden or not set(hidden) <= set(self.hidden):  # the other machine never got some of these files
             return replace(history, differing=differing)
@@ -95,7 +104,7 @@ class Update:
 
     def _apply(self, wanted: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
         budget = room.Budget(self._local.folder, self._store.folder)
-        changes = _affordable(wanted, budget, manifest)
+        changes, refused = _affordable(wanted, self._local, budget, manifest)
         merged = [each.entry.path for each in changes if self._is_merged(each)]
         with client.staged(merged) as staged:
             current = {path for path, file in staged.items() if not self._merge(path, file)}
@@ -105,7 +114,25 @@ class Update:
             done = current | vanished
             self._replace([each for each in changes if each.entry.path not in done], client, manifest)
         manifest.commit()
-        budget.require_all()
+        if missing := self._without_sparse(refused, client, manifest):
+            files = "1 file" if len(missing) == 1 else f"{len(missing)} files"
+            needed = size(sum(each.entry.size + each.present_size for each in missing))
+            raise room.NoRoom(f"{files} of {needed} would take the disk's reserve for the database")
+
+    def _without_sparse(self, refused: Sequence[Change], client: rsync.Client, manifest: Manifest) -> Sequence[Change]:
+        """Fetch the new files that fit after all, and return the rest. rsync lists a length, not the room needed."""
+        new = (each for each in refused if each.entry.is_file and not (each.present_version or each.is_database))
+        fetched = set()
+        for entry in sorted((each.entry for each in new), key=lambda each: -each.size)[:_SPARSE_ATTEMPTS]:
+            if entry.size > compose_files.LARGEST_BYTES and manifest.begin_daily_attempt(entry.path):
+                # The caller reports the lack of room.
+                with suppress(HaopError), self._staged([entry.path], client, manifest, "--compress") as staged:
+                    room.require(self._local.folder)
+                    if staged and not self._local.status(entry.path):
+                        manifest.expect(staged)
+                        self._local.move_in(staged[entry.path], entry.path)
+                        fetched.add(entry.path)
+        return [each for each in refused if each.entry.path not in fetched]
 
     def _is_merged(self, change: Change) -> bool:
         return change.entry.is_file and self._local.may_have_lines(change.entry.path, change.entry.size)
@@ -130,25 +157,60 @@ class Update:
         self._wanted_bytes = sum(arriving[path].entry.size for path in files)
         self._delete(in_the_way, manifest)
         for batch in _batches(arriving.values()):
-            self._fetch(batch, client, manifest)
+            self._fetch([each for each in batch if not each.is_database], client, manifest)
+            busy = [each for each in batch if each.is_database]
+            for _ in range(_DATABASE_ATTEMPTS):
+                busy = busy and self._fetch_databases(busy, client, manifest)
+            self.busy += [each.entry.path for each in busy]
             self._fetched_bytes += sum(each.entry.size for each in batch if not each.entry.is_folder)
         self._delete(deleted, manifest)
 
     def _fetch(self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
-        unedited = [each for each in batch if self._local.version(each.entry.path) in {each.present_version, None}]
-        self._keep(unedited)
-        manifest.count_versions((each.entry.path, each.present_size) for each in unedited if each.fate is Fate.KEPT)
-        for each in unedited:
-            manifest.put(each.entry.path, ARRIVING)
-        manifest.commit()
+        unedited = self._prepare(batch, manifest)
         plain = sorted(each.entry.path for each in unedited if not self._is_merged(each))
         merged = [each.entry.path for each in unedited if self._is_merged(each)]
         try:
             self._partial.mkdir(mode=0o700)
-            client.fetch(plain, self._local.folder, self._partial, self._note_fetched)
+            client.fetch(plain, self._local.folder, self._partial, self._note_fetched, *_forcing(unedited))
             client.unstage(merged, self._local.folder, self._partial)
         finally:
             self._finish(manifest)
+
+    def _fetch_databases(self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest) -> list[Change]:
+        """Replace each database whose copy is intact, and return the others."""
+        paths = [path for each in batch for path in _files_of(each)]
+        with self._staged(paths, client, manifest, f"--link-dest={self._local.folder}", *_forcing(batch)) as staged:
+            fetched = {each.entry.path: each for each in batch if each.entry.path in staged}
+            # While a database file does not change, its journals of any moment fit.
+            intact = {each.path for each in client.compare_files(fetched, self._staging) if each.has_same_content}
+            with meanwhile(lambda: self._note("checking SQLite files"), repeat(BEAT_SECONDS), name="check"):
+                intact |= {path for path in fetched.keys() - intact if databases.is_intact(staged[path], self._partial)}
+            for each in self._prepare([each for path, each in fetched.items() if path in intact], manifest):
+                databases.install(each.entry.path, staged, self._local)
+        return [each for path, each in fetched.items() if path not in intact]
+
+    @contextmanager
+    def _staged(
+        self, paths: Sequence[str], client: rsync.Client, manifest: Manifest, *options: str
+    ) -> Iterator[dict[str, Path]]:
+        """Fetch files to the disk of the place, from where a rename installs them. Yields none if one has failed."""
+        failures = len(client.failures)
+        try:
+            self._partial.mkdir(mode=0o700)
+            self._staging.mkdir()
+            client.fetch(paths, self._staging, self._partial, self._note_fetched, *options)
+            rsync.flush(self._partial)
+            yield rsync.arrived(paths, self._staging) if len(client.failures) == failures else {}
+        finally:
+            self._finish(manifest)
+
+    def _prepare(self, batch: Sequence[Change], manifest: Manifest) -> list[Change]:
+        """Keep the versions that will be replaced. Returns the changes of files that were not edited meanwhile."""
+        unedited = [each for each in batch if self._local.version(each.entry.path) in {each.present_version, None}]
+        self._keep(unedited)
+        manifest.count_versions((each.entry.path, each.present_size) for each in unedited if each.fate is Fate.KEPT)
+        manifest.expect(path for each in unedited for path in _files_of(each))
+        return unedited
 
     def _note_fetched(self, done: int) -> None:
         room.require(self._local.folder)
@@ -156,7 +218,8 @@ class Update:
 
     def _keep(self, changes: Sequence[Change]) -> None:
         for fate, target in self._targets.items():
-            paths = [each.entry.path for each in changes if each.fate is fate and self._local.status(each.entry.path)]
+            paths = [path for each in changes if each.fate is fate for path in _files_of(each)]
+            paths = [*filter(self._local.status, paths)]
             rsync.copy(paths, self._local.folder, target, self._store.folder, self._note_kept)
 
     def _note_kept(self, done: int) -> None:
@@ -185,19 +248,31 @@ class Update:
         manifest.commit()
 
 
-def _affordable(changes: Iterable[Change], budget: room.Budget, manifest: Manifest) -> list[Change]:
-    """Small files first, so that one large dump does not keep the uploads out."""
-    chosen, refused = [], set()
+def _files_of(change: Change) -> list[str]:
+    return databases.files_of(change.entry.path) if change.is_database else [change.entry.path]
+
+
+def _forcing(changes: Iterable[Change]) -> list[str]:
+    """The option without which rsync skips a file that differs only in its content."""
+    return ["--ignore-times"] if any(each.entry.has_other_checksum for each in changes) else []
+
+
+def _affordable(
+    changes: Iterable[Change], local: LocalFiles, budget: room.Budget, manifest: Manifest
+) -> tuple[list[Change], list[Change]]:
+    """The changes that have room, and the others. Small files first, so that a dump does not keep the uploads out."""
+    chosen, refused = [], {}
     for change in sorted(changes, key=lambda each: each.entry.size + each.present_size):
         entry, fate = change.entry, change.fate
         if fate is Fate.KEPT and not entry.is_deleted and manifest.has_enough_versions(entry.path):
             fate = Fate.DROPPED
-        arriving = None if entry.is_deleted or entry.has_same_content else entry.size
-        if budget.take(arriving=arriving, kept=None if fate is Fate.DROPPED else change.present_size):
+        holes = local.holes(entry.path) if change.present_size else 0
+        arriving = None if entry.is_deleted or entry.has_same_content else max(0, entry.size - holes)
+        if budget.take(arriving=arriving, kept=None if fate is Fate.DROPPED else change.present_size - holes):
             chosen.append(replace(change, fate=fate))
         else:
-            refused.add(entry.path)
-    return [each for each in chosen if refused.isdisjoint(folders_of(each.entry.path))]
+            refused[entry.path] = change
+    return [each for each in chosen if refused.keys().isdisjoint(folders_of(each.entry.path))], [*refused.values()]
 
 
 def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
@@ -206,16 +281,7 @@ def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
     def order(change: Change) -> tuple[int, str]:
         return -1 if change.entry.is_folder else change.entry.size, change.entry.path
 
-    batch: list[Change] = []
-    total = 0
-    for change in sorted(changes, key=order):
-        if batch and (total + change.entry.size > _BATCH_BYTES or len(batch) == _BATCH_FILES):
-            yield batch
-            batch, total = [], 0
-        batch.append(change)
-        total += change.entry.size
-    if batch:
-        yield batch
+    return batches(sorted(changes, key=order), lambda each: each.entry.size, _BATCH_BYTES, _BATCH_FILES)
 
 
 def _rights(found: os.stat_result) -> tuple[int, int, int]:

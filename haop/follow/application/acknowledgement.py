@@ -1,0 +1,28 @@
+"""`haop acknowledge` for the deletions that the follower holds back. It works on either machine."""
+
+import time
+
+from haop.cluster import Cluster
+from haop.follow.application import containers
+from haop.follow.application.findings import printable
+from haop.follow.application.places import KEPT_DAYS
+from haop.project import Project, copied_files, relation
+from haop.project.audit import record
+from haop.system.progress import NO_PROGRESS
+from haop.system.tolerance import tolerated
+
+
+def acknowledge(project: Project) -> list[str]:
+    """Let the follower's next round delete the files that `haop status` names. Returns a line for each mount."""
+    contact = relation.contact(project.records)
+    report = contact.files(time.time()) if contact and not contact.is_silent else None
+    if not (report and report.state.held):
+        return []
+    copied_files.acknowledge(project.records, report.state.held)
+    lost = [f"{each.files} files of {printable(each.place)}" for each in report.state.held]
+    record(project, "acknowledge", f"lost: {'; '.join(lost)}")
+    if containers.task_of(project):
+        with tolerated("a later round deletes the files"):
+            containers.copy_now(Cluster.of(project), NO_PROGRESS)
+    kept = f"the follower keeps them for {KEPT_DAYS} days in {printable(report.container)}:/store/kept"
+    return [f"{each}; {kept}" for each in lost]

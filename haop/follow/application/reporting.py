@@ -1,0 +1,98 @@
+"""The guard's report of the application: a source says what runs, and a follower which of those images it lacks."""
+
+import re
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from haop.adoption.hand_over import lines_of
+from haop.adoption.record import Override
+from haop.docker import other_project
+from haop.docker.containers import GUEST, Containers
+from haop.errors import HaopError
+from haop.follow import channel, images
+from haop.follow.application import places, survey
+from haop.follow.application.declared import PROJECT, Site
+from haop.follow.application.places import Places
+from haop.follow.application.service_images import ServiceImages, services_of
+from haop.follow.config import link_of
+from haop.project import Project, running_services
+from haop.project.record_file import converted
+from haop.project.relation import Relation, Stage
+from haop.project.running_services import RunningService, ServicesReport
+
+_ANSWER_SECONDS = 20.0
+
+
+def renew(project: Project, own: Relation, docker: Containers) -> ServicesReport | None:
+    """Observe the application, and record any change. Returns the report; None without an application."""
+    if not (lines := lines_of(project)):
+        return None
+    before = running_services.own(project.records, own.term) or ServicesReport(term=own.term)
+    report = before
+    if own.stage is Stage.SOURCE:
+        report = replace(before, services=observe(docker, lines, places.copied(project), before.services or ()))
+    elif own.stage is Stage.FOLLOWER:
+        report = replace(before, stale=services_of(ServiceImages(project, docker).stale()))
+    if report != before:
+        report = replace(report, at=max(time.time(), before.at + 0.001))  # the clock may be set back
+        running_services.write_own(project.records, report)
+    return report
+
+
+def ask_source(project: Project) -> None:
+    """For a command on the follower: get the source's report at once, as a deployment may be only a second old."""
+    if (link := link_of(project.spec)) and lines_of(project):
+        with suppress(HaopError, OSError, ValueError):  # the last report holds; a silent source has its finding
+            answer = channel.ask(project.records, link.peer, {"ask": "services"}, _ANSWER_SECONDS)
+            running_services.receive(project.records, converted(answer, ServicesReport))
+
+
+def observe(
+    docker: Containers, lines: Override, copied: Places | None, earlier: Sequence[RunningService]
+) -> tuple[RunningService, ...]:
+    """The application's services. One without a container stays known: the machine may be lost during a deployment."""
+    site, known = Site.of(lines.project), {each.name: each for each in earlier}
+    containers = {}
+    for container in sorted(
+        survey.containers_of(docker, site), key=lambda each: (other_project.runs(each), each["Created"], each["Id"])
+    ):
+        if GUEST not in container["Labels"] and (name := container["Labels"][survey.SERVICE]) != lines.service:
+            containers[name] = container
+    found = [
+        _not_running(docker, site, name, each.image.name) for name, each in known.items() if name not in containers
+    ]
+    for name, container in sorted(containers.items(), key=lambda pair: (pair[1]["Created"], pair[0])):
+        if service := _of_container(docker, site, container, known.get(name)):
+            uncopied = dict(_uncopied(container, copied)) if copied and service.has_run else {}
+            found.append(replace(service, uncopied=uncopied))
+    return tuple(sorted(filter(None, found), key=lambda each: each.has_run))
+
+
+def _of_container(
+    docker: Containers, site: Site, container: Mapping[str, Any], known: RunningService | None
+) -> RunningService | None:
+    service = container["Labels"][survey.SERVICE]
+    name = other_project.image_name(docker.client, container)
+    name = re.sub(rf"^{re.escape(site.project)}(?=[-_]{re.escape(service)}$)", PROJECT, name)
+    has_run = known and known.has_run and (known.image.id, known.image.name) == (container["ImageID"], name)
+    if known and has_run and known.image.published:  # else a push may yet give it a digest
+        return known
+    if (has_run or other_project.runs(container)) and (image := images.find(docker, container["ImageID"])):
+        return RunningService(name=service, image=replace(image, name=name))
+    # With the containerd store, a build drops the image of a container that still runs.
+    return known if has_run else _not_running(docker, site, service, name)
+
+
+def _not_running(docker: Containers, site: Site, service: str, name: str) -> RunningService | None:
+    image = images.find(docker, site.named(name))
+    return RunningService(name=service, image=replace(image, name=name), has_run=False) if image else None
+
+
+def _uncopied(container: Mapping[str, Any], copied: Places) -> Iterator[tuple[str, str]]:
+    for mount in container["Mounts"]:
+        location = mount.get("Name") or mount["Source"]
+        if mount["Type"] in {"bind", "volume"} and mount["RW"] and not copied.includes(location):
+            yield mount["Destination"], "" if survey.is_anonymous(location) else location

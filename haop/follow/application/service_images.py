@@ -1,0 +1,142 @@
+"""Compares the follower's images with those that the application runs on the source, and renews them.
+
+A name says nothing: after a deployment under the same tag, the old image would start on the new schema.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any
+
+from haop.adoption.hand_over import lines_of
+from haop.docker.containers import Containers
+from haop.errors import HaopError
+from haop.follow import images
+from haop.follow.application import declared
+from haop.follow.application.declared import Site
+from haop.follow.findings import follow_command
+from haop.follow.remote import Remote
+from haop.model.finding import Finding, Severity
+from haop.project import Project, running_services
+from haop.project.relation import Relation
+from haop.project.running_services import Image, RunningService
+from haop.system.progress import Progress
+
+STALE = "follower-images-stale"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Needed:
+    """An image of the source, and the name that it must have on this machine."""
+
+    name: str
+    image: Image
+    services: tuple[str, ...]
+    builder: str | None = None  # the service whose `build` makes an image of this name
+
+    @property
+    def names_other_version(self) -> bool:
+        """Whether the Compose files here ask for another version. The source's image must not get such a name."""
+        return _version(self.name) not in {"latest", _version(self.image.name)}
+
+
+class ServiceImages:
+    def __init__(self, project: Project, docker: Containers) -> None:
+        self._project, self._docker, self._lines = project, docker, lines_of(project)
+
+    def to_start(self) -> list[Needed]:
+        """The source's images, under the names by which Compose would start them here."""
+        if not (reported := self._reported()):
+            return []
+        services = self._declared
+        used = (each for each in reported if each.name in services)
+        used = (each for each in used if each.has_run or not services[each.name].get("profiles"))
+        needed = self._by_name((services[each.name]["image"], each) for each in used)
+        return [
+            replace(each, builder=next((n for n in each.services if "build" in services[n]), None)) for each in needed
+        ]
+
+    def stale(self, among: Iterable[Needed] | None = None) -> list[Needed]:
+        """The images that are missing or other ones; by default under the source's names and those of `to_start`."""
+        if among is None:
+            as_on_source = self._by_name((each.image.name, each) for each in self._reported())
+            among = {each.name: each for each in (*as_on_source, *self.to_start())}.values()
+        return [each for each in among if not images.is_same(self._docker, each.name, each.image)]
+
+    def renew(self, stale: Iterable[Needed], url: str | None, progress: Progress) -> dict[Needed, str]:
+        """Get these images from their registries, or through ssh from `url`. Returns the failures, with reasons."""
+        failures = {}
+        for each in stale:
+            if each.names_other_version:
+                failures[each] = f"the Compose files here name {each.name}, but the source runs {each.image.name}"
+                continue
+            try:
+                with progress.step(f"get the image {each.name}") as report:
+                    images.provide(self._docker, Remote.parse(url) if url else None, each.image, each.name, report)
+            except HaopError as error:
+                failures[each] = error.reason
+        return failures
+
+    def _reported(self) -> tuple[RunningService, ...]:
+        report = running_services.of_source(self._project.records)
+        return report.services or () if report and self._lines else ()
+
+    @cached_property
+    def _declared(self) -> Mapping[str, Mapping[str, Any]]:
+        """Empty in the guard, which does not see the application's folder."""
+        if self._lines and self._project.uses_folder:
+            with suppress(HaopError, OSError, UnicodeError):  # the drill reports that, and so does a start
+                return declared.read(self._lines).services
+        return {}
+
+    def _by_name(self, named: Iterable[tuple[str, RunningService]]) -> list[Needed]:
+        """Of services that share a name, the newest container decides, as the next `docker compose up` would."""
+        needed: dict[str, Needed] = {}
+        for pattern, service in named:
+            assert self._lines
+            site = Site.of(self._lines.project)
+            name, image = site.named(pattern), replace(service.image, name=site.named(service.image.name))
+            name = name.removesuffix(":latest")
+            others = needed[name].services if name in needed else ()
+            needed[name] = Needed(name=name, image=image, services=(*others, service.name))
+        return [*needed.values()]
+
+
+def services_of(needed: Iterable[Needed]) -> tuple[str, ...]:
+    return tuple(sorted({service for each in needed for service in each.services}))
+
+
+def findings(stale: list[Needed], own: Relation, *, copies_files: bool) -> Iterator[Finding]:
+    """For the follower. Without the copy of files the operator provides the application, so this is only a note."""
+    if stale and copies_files:
+        yield Finding(code=STALE, severity=Severity.WARNING, message=summary(stale, own), hint=way_out(stale, own))
+    elif stale:
+        yield Finding(
+            code=STALE, severity=Severity.INFO, message=f"{summary(stale, own)}; {way_out(stale, own)} --files"
+        )
+
+
+def summary(stale: Iterable[Needed], own: Relation) -> str:
+    return f"this follower lacks the image that {own.peer} runs for {', '.join(services_of(stale))}"
+
+
+def way_out(stale: Iterable[Needed], own: Relation) -> str:
+    renew = f"on the follower: {follow_command(own)}"
+    for each in stale:
+        if each.names_other_version:
+            return (
+                f"the Compose files here name {each.name}, but {own.peer} runs {each.image.name}: "
+                f"deploy the one, or name the other in those files or their .env; then {renew}"
+            )
+    return renew
+
+
+def _version(name: str) -> str:
+    """The tag or digest in an image's name.
+
+    >>> [_version(each) for each in ("web", "localhost:5000/web", "web:2", "web:2@sha256:ab")]
+    ['latest', 'latest', '2', 'ab']
+    """
+    _, colon, version = name.rpartition("/")[2].rpartition(":")
+    return version if colon else "latest"
