@@ -34,7 +34,7 @@ _MAX_GROUP = 100
 _GROUP_BYTES = 64 * 2**20
 
 # Enough for a table of hundreds of gigabytes; a server that stops responding also blocks the check this long.
-_READ_SECONDS = 3600.0
+READ_SECONDS = 3600.0
 _LIST_SECONDS = 300.0  # the server looks at the files of each table
 # Writers wait while the lock is requested (locking.sql) and held: together less than a second.
 _REPLAY_SECONDS = 0.5
@@ -47,6 +47,7 @@ _MAX_BLOCKING_SECONDS = 1.0
 
 _GONE = {"42P01", "3F000"}  # undefined_table, invalid_schema_name
 _DAMAGED = {"XX001", "XX002", "58P01", "58030"}  # data_corrupted, index_corrupted, undefined_file, io_error
+_INTERNAL_ERROR = "XX000"
 _REASONS = {
     "55P03": "lock timeout: another session is using the table",
     "40001": "the query was cancelled because it blocked replay",
@@ -69,18 +70,18 @@ def list_tables(connection: BoundedConnection, only: Sequence[TableName] | None 
 def read(connection: BoundedConnection, group: Sequence[TableName], *, contents: bool) -> tuple[Contents, ...]:
     """The number of rows and a checksum, independent of their order, for each table. Raises the driver's errors."""
     if group[0].calls_user_functions:
-        return (_read_with_copy(connection, group[0], contents=contents),)
+        return (read_with_copy(connection, group[0], contents=contents),)
     return tuple(
         Contents(*row) for _, *row in sorted(connection.execute(checksum_sql(group, contents=contents)).fetchall())
     )
 
 
 def checksum_sql(group: Sequence[TableName], *, contents: bool) -> sql.Composed:
-    """The query for each table's index in the group, number of rows and checksum."""
+    """The query for each table's index in the group, number of rows, checksum and number of TOAST chunks."""
     checksum = 'coalesce(sum(hashtextextended(ROW(t.*)::text COLLATE "C", 0)::numeric), 0)::text'
     return sql.SQL(" UNION ALL ").join(
-        sql.SQL("SELECT {}, count(*), {} FROM ONLY {} AS t").format(
-            sql.Literal(number), sql.SQL(checksum if contents else "NULL"), _identifier(table)
+        sql.SQL("SELECT {}, count(*), {}, {} FROM ONLY {} AS t").format(
+            sql.Literal(number), sql.SQL(checksum if contents else "NULL"), _chunks_sql(table), _identifier(table)
         )
         for number, table in enumerate(group)
     )
@@ -171,7 +172,7 @@ class TableComparison:
                     done.pop(table, None)
                 done |= self._read(group)
             pending = [table for table in pending if table in done and self._can_retry(done[table])]
-        return tuple(done[table] for table in wanted if table in done)
+        return tuple(done[table].settled() for table in wanted if table in done)
 
     def _can_retry(self, reading: Reading) -> bool:
         lacking = {node for node, answer in reading.answers.items() if isinstance(answer, NotRead)}
@@ -203,7 +204,7 @@ class TableComparison:
     def _refused(self, group: Sequence[TableName], error: psycopg.Error | _Changed) -> dict[TableName, Reading]:
         if isinstance(error, psycopg.Error):
             if error.sqlstate not in _GONE:
-                return self._unread(group, _classify(error, primary=True).reason)
+                return self._unread(group, classify(error, primary=True).reason)
             if not _exists(self._link(self._primary), group[0]):
                 return {}
         return self._unread(group, "it was changed during the check")
@@ -305,16 +306,16 @@ class TableComparison:
         except psycopg.Error as error:
             if error.sqlstate in _GONE and node == self._primary:
                 raise
-            return _classify(error, primary=node == self._primary)
+            return classify(error, primary=node == self._primary)
         return None
 
     def _contents_of(self, node: str, group: Sequence[TableName]) -> tuple[Answer, ...]:
         link = self._links[node]  # a new connection would have no snapshot
-        link.answer_seconds = _READ_SECONDS
+        link.answer_seconds = READ_SECONDS
         try:
             return read(link, group, contents=self._contents)
         except psycopg.Error as error:
-            return (_classify(error, primary=node == self._primary),) * len(group)
+            return (classify(error, primary=node == self._primary),) * len(group)
         finally:
             link.answer_seconds = ANSWER_SECONDS
             self._rollback(node)
@@ -353,11 +354,11 @@ class TableComparison:
         return {table: Reading(database=self._reader.database, table=table, answers=answers) for table in group}
 
 
-def _classify(error: psycopg.Error, *, primary: bool) -> Unreadable | NotRead:
+def classify(error: psycopg.Error, *, primary: bool) -> Unreadable | NotRead:
     """Classify an error. A table that is missing on a standby means damage; on the primary it was dropped."""
     if error.sqlstate in _DAMAGED or (error.sqlstate in _GONE and not primary):
         return Unreadable(_describe(error))
-    return NotRead(_describe(error))
+    return NotRead(_describe(error), is_internal_error=error.sqlstate == _INTERNAL_ERROR)
 
 
 def _describe(error: psycopg.Error) -> str:
@@ -401,7 +402,7 @@ def _schema_lock_sql(group: Sequence[TableName]) -> sql.Composed:
 def _require_unchanged(before: Sequence[TableName], now: Sequence[TableName]) -> None:
     """Raise `_Changed` unless all tables still exist with the same name and kind."""
     kinds = (
-        {(table.oid, table.quoted, table.materialized, table.calls_user_functions) for table in each}
+        {(table.oid, table.quoted, table.materialized, table.calls_user_functions, table.toast) for table in each}
         for each in (before, now)
     )
     if next(kinds) != next(kinds):
@@ -423,7 +424,7 @@ def _snapshot_sql(group: Sequence[TableName]) -> sql.Composed:
     return sql.SQL(begin).format(sql.SQL("LOCK TABLE {} IN ACCESS SHARE MODE; SELECT").format(_table_list(group)))
 
 
-def _read_with_copy(connection: BoundedConnection, table: TableName, *, contents: bool) -> Contents:
+def read_with_copy(connection: BoundedConnection, table: TableName, *, contents: bool) -> Contents:
     """Like `read`, but with COPY, which is not planned and calls no user's function. Skips generated columns."""
     rows = checksum = 0
     with connection.cursor().copy(sql.SQL("COPY {} TO STDOUT").format(_identifier(table))) as copy:
@@ -433,6 +434,13 @@ def _read_with_copy(connection: BoundedConnection, table: TableName, *, contents
             if contents:
                 checksum += sum(int.from_bytes(blake2b(line, digest_size=8).digest()) for line in lines)
     return Contents(rows, str(checksum) if contents else None)
+
+
+def _chunks_sql(table: TableName) -> sql.Composable:
+    """Counting the rows of a table reads no page of its TOAST table."""
+    if not table.toast:
+        return sql.Literal(0)
+    return sql.SQL("(SELECT count(*) FROM {})").format(sql.Identifier("pg_toast", table.toast))
 
 
 def _nowait(group: Sequence[TableName]) -> sql.SQL:

@@ -2,14 +2,13 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
-from typing import TypeAlias
+from typing import Self, TypeAlias
 
 from haop.agent import maintenance
 from haop.model.finding import Finding
-from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 
 _MAX_NAMES = 8  # the most tables that one row lists
@@ -42,6 +41,7 @@ class Contents:
 
     rows: int
     checksum: str | None = None  # only with --contents; does not depend on the order of rows
+    chunks: int = 0  # the rows of its TOAST table, which stores large values
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +56,7 @@ class NotRead:
     """The node was not asked, or did not answer this time."""
 
     reason: str
+    is_internal_error: bool = False  # a damaged value causes one, but so does a very large value
 
 
 Answer: TypeAlias = Contents | Unreadable | NotRead
@@ -72,6 +73,7 @@ class TableName:
     materialized: bool = False
     unlogged: bool = False
     calls_user_functions: bool = False  # an index or statistics of it call functions that no superuser owns
+    toast: str | None = None  # the name of its TOAST table
     bytes: int = 0  # approximate size
 
 
@@ -84,12 +86,31 @@ class Reading:
     lsn: Lsn | None = None
     answers: Mapping[str, Answer]
 
+    @property
+    def title(self) -> str:
+        return f"{self.table.quoted} of {self.database}"
+
+    def nodes(self, kind: type[Answer]) -> list[str]:
+        """The nodes that gave this kind of answer."""
+        return sorted(node for node, answer in self.answers.items() if isinstance(answer, kind))
+
+    def settled(self) -> Self:
+        """The reading in which an internal error counts as damage, if another node has read the table."""
+        damaged = {
+            node: Unreadable(answer.reason)
+            for node, answer in self.answers.items()
+            if isinstance(answer, NotRead) and answer.is_internal_error and self.nodes(Contents)
+        }
+        return replace(self, answers={**self.answers, **damaged})
+
     def against(self, primary: str, standby: str) -> tuple[Outcome, str]:
         """Compare the standby with the primary."""
         if self.table.unlogged:
             return Outcome.SKIPPED, "unlogged: its rows are not replicated"
         on_standby, on_primary = (self.answers.get(node) or NotRead("not checked") for node in (standby, primary))
         match on_primary, on_standby:
+            case Unreadable(), Unreadable(why):
+                outcome, evidence = Outcome.DIFFERENT, f"cannot be read, nor on {primary}: {why}"
             case _, Unreadable(why):
                 outcome, evidence = Outcome.DIFFERENT, f"cannot be read: {why}"
             case Unreadable(why), _:
@@ -170,10 +191,7 @@ def judge_tables(
                 equal.append(reading)
             elif outcome is Outcome.DIFFERENT:
                 evidence = f"{database}: {reading.table.quoted}: {why} (at {reading.lsn})"
-                hint = Hint(
-                    f"find out which node is right; if {node} is wrong, clone it again: haop rebuild {node}", "rebuild"
-                )
-                yield Check(check=check, node=node, outcome=outcome, evidence=evidence, hint=hint)
+                yield Check(check=check, node=node, outcome=outcome, evidence=evidence)
             else:
                 other[outcome, why].append(reading.table.quoted)
         for (outcome, why), names in other.items():
@@ -185,7 +203,7 @@ def judge_tables(
 def _compared(primary: str, on_primary: Contents, on_standby: Contents) -> tuple[Outcome, str]:
     if on_primary.rows != on_standby.rows:
         return Outcome.DIFFERENT, f"{_rows(on_standby.rows)}, but {on_primary.rows} on {primary}"
-    if on_primary.checksum != on_standby.checksum:
+    if on_primary != on_standby:
         return Outcome.DIFFERENT, f"{_rows(on_standby.rows)} as on {primary}, but the contents differ"
     return Outcome.OK, ""
 

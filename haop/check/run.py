@@ -2,14 +2,15 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain
 
 from haop.agent import maintenance
-from haop.check import application, queries
+from haop.check import application, damage, queries, repair
 from haop.check.compare import TableComparison
-from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, judge_role, judge_tables
+from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, Unreadable, judge_role, judge_tables
 from haop.cluster import Cluster, access
-from haop.errors import ConnectionFailed, NoPrimary, Refused
+from haop.errors import ConnectionFailed, HaopError, NoPrimary, Refused
 from haop.model.config.table import nearest
 from haop.model.diagnosis import hba_problems
 from haop.model.hint import Hint
@@ -120,10 +121,12 @@ class _CheckRun:
         for name, allows_connections in databases:
             with step(f"compare the tables of {name} on all nodes, each at one WAL position") as report:
                 checks += self.tables(name, readings, report) if allows_connections else self.closed(name)
+        hint = repair.hint(self.primary.name, readings, has_backups=self.cluster.project.spec.has_archive)
+        differing = (self.table_check, Outcome.DIFFERENT)
         return CheckReport(
             at=self.status.at,
             primary=self.primary.name,
-            checks=tuple(checks),
+            checks=tuple(replace(row, hint=hint) if (row.check, row.outcome) == differing else row for row in checks),
             readings=tuple(readings),
             findings=self.assessment.findings,
         )
@@ -260,6 +263,7 @@ class _CheckRun:
     def tables(self, database: str, readings: list[Reading], report: Callable[[str], None]) -> Iterator[Check]:
         if not self.standbys:
             yield from self.uncompared(database, "no standby answers")
+            yield from self.primary_tables(database, readings, report)
             return
         reader, admin = (replace(login, database=database) for login in (self.cluster.accounts.reader, self.admin))
         endpoints = {self.primary.name: self.primary.endpoint, **self.standbys}
@@ -275,6 +279,19 @@ class _CheckRun:
         compared = tuple(replace(reading, answers={**reading.answers, **unread}) for reading in compared)
         readings += compared
         yield from judge_tables(self.table_check, self.primary.name, [*self.standbys, *unread], database, compared)
+
+    def primary_tables(self, database: str, readings: list[Reading], report: Callable[[str], None]) -> Iterator[Check]:
+        """A row for each table that the primary cannot read."""
+        row = partial(Check, check=self.table_check, node=self.primary.name)
+        try:
+            for reading in damage.on_primary(self.cluster, self.status, database, report, contents=self.contents):
+                readings.append(reading)
+                answer = reading.answers[self.primary.name]
+                assert isinstance(answer, Unreadable)
+                evidence = f"{database}: {reading.table.quoted}: cannot be read: {answer.reason}"
+                yield row(outcome=Outcome.DIFFERENT, evidence=evidence)
+        except HaopError as error:
+            yield row(outcome=Outcome.NOT_COMPARED, evidence=f"{database}: {error.message}")
 
     def closed(self, database: str) -> Iterator[Check]:
         yield from self.uncompared(database, "the database allows no connections")

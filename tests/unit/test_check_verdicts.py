@@ -2,6 +2,7 @@
 
 import pytest
 
+from haop.check import repair
 from haop.check.results import (
     Answer,
     Check,
@@ -17,6 +18,7 @@ from haop.check.results import (
     judge_tables,
 )
 from haop.model.diagnosis import HbaRule, hba_problems
+from haop.model.hint import commands_of
 from haop.model.lsn import Lsn
 from tests.observed import NOW
 
@@ -108,3 +110,47 @@ def test_hba_accepts_only_scram_and_reject(method: str) -> None:
 
 def test_invalid_hba_line_is_reported() -> None:
     assert hba_problems([line(9, "", error="invalid")]) == ("line 9: invalid",)
+
+
+ANSWERS = {
+    "o": Contents(3),
+    "2": Contents(2),
+    "t": Contents(3, chunks=1),
+    "x": Unreadable("torn"),
+    "?": NotRead("no answer"),
+    "!": NotRead("invalid memory alloc request size", is_internal_error=True),
+}
+
+
+def hint_for(tables: str) -> str | None:
+    """Each word is a table, with a key of `ANSWERS` for each node. The primary is the first."""
+    readings = [
+        reading(f"t{number}", **{f"db{node}": ANSWERS[key] for node, key in enumerate(word, 1)}).settled()
+        for number, word in enumerate(tables.split(), 1)
+    ]
+    return repair.hint("db1", readings, has_backups=False)
+
+
+@pytest.mark.parametrize(
+    ("tables", "steps"),
+    [
+        ("ox", ["rebuild db2"]),
+        ("xo", ["switchover db2", "rebuild db1"]),
+        ("!o", ["switchover db2", "rebuild db1"]),
+        ("x?o", ["switchover db3", "rebuild db1"]),
+        ("xoo oxo", ["switchover db3", "rebuild db1", "rebuild db2"]),
+        ("xo ox", ['psql --superuser -d shop -c "VACUUM FULL public.t2"', "switchover db2", "rebuild db1"]),
+    ],
+)
+def test_hint_clones_only_from_a_node_that_can_read_every_table(tables: str, steps: list[str]) -> None:
+    assert hint_for(tables).partition("order: haop ")[2].split("; haop ") == [*steps, "check --contents"]
+
+
+@pytest.mark.parametrize("tables", ["xx", "x?", "?x", "2o", "o2", "to", "ox 2o", "ox xx", "ox? xx?"])
+def test_hint_replaces_no_node_while_the_good_copy_is_unknown(tables: str) -> None:
+    assert "haop rebuild" not in hint_for(tables)
+    assert not commands_of(hint_for(tables))
+
+
+def test_internal_error_of_all_nodes_is_no_damage() -> None:
+    assert hint_for("!! oo o?") is None

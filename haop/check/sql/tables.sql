@@ -17,7 +17,8 @@ SELECT
     class.relkind = 'm' AS materialized,
     class.relpersistence = 'u' AS unlogged,
     EXISTS (SELECT FROM calling WHERE relation = class.oid) AS calls_user_functions,
-    coalesce(pg_relation_size(class.oid), 0) AS bytes
+    (SELECT relname::text FROM pg_class WHERE oid = class.reltoastrelid) AS toast,
+    coalesce(pg_relation_size(class.oid), 0) + coalesce(pg_relation_size(class.reltoastrelid), 0) AS bytes
 FROM pg_class AS class
 JOIN pg_namespace AS namespace ON namespace.oid = class.relnamespace
 WHERE (class.relkind = 'r' OR (class.relkind = 'm' AND class.relispopulated))
