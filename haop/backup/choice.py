@@ -26,6 +26,7 @@ class Target:
     lsn: Lsn | None = None
     name: str | None = None
     before: Commit | None = None
+    is_test: bool = False  # start from the newest backup, even if it is suspect
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,7 +105,8 @@ class Choice:
     @property
     def summary(self) -> str:
         """The target and the last commit, as text for the operator."""
-        return f"{'as much as is left of ' if self.missing else ''}{self.title} ({self.reached})"
+        doubt = f"; backup {self.backup.id} may have damaged data: haop check --contents" if self.backup.suspect else ""
+        return f"{'as much as is left of ' if self.missing else ''}{self.title} ({self.reached}{doubt})"
 
 
 def route(repository: Repository, target: Target, now: datetime) -> Route:
@@ -148,6 +150,8 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
     )
     if not backups or beyond or (target.time and target.time > now):
         raise _unreachable_error(title, repository)
+    if not target.is_test and backups[0].suspect:
+        backups = tuple(sorted(backups, key=lambda each: not each.passed or repository.is_standalone(each)))
     return Route(title=title, history=history, backups=backups, time=target.time, lsn=lsn)
 
 
@@ -200,7 +204,7 @@ def wal_runs(repository: Repository, history: History) -> Sequence[WalRun]:
 
 
 def choose(repository: Repository, path: Route, backup: Backup, wal: WalRun, scan: Scan) -> Choice | None:
-    """Where a recovery from this backup stops; None if it does not become consistent before the target."""
+    """Where a recovery from this backup stops; None if it is not consistent by then, or a later one gets further."""
     reached = scan.later or scan.end
     if reached is None or reached < backup.end or scan.stop is None:
         return None
@@ -210,6 +214,8 @@ def choose(repository: Repository, path: Route, backup: Backup, wal: WalRun, sca
     at_limit = wal.limit is not None and reached >= wal.limit and not (path.lsn and path.lsn <= wal.limit)
     exact = (path.lsn is not None and reached >= path.lsn) or (path.time is not None and path.time == scan.commit)
     complete = not at_limit and (scan.later is not None or exact)
+    if not complete and any(each.start > reached for each in path.backups[path.backups.index(backup) + 1 :]):
+        return None  # a suspect backup begins after the end of this WAL
     return Choice(
         title=path.title,
         backup=backup,

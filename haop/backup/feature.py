@@ -218,7 +218,7 @@ def assess(
             severity=Severity.ERROR,
             node=Archive.name,
             message=f"the last scheduled backup failed: {found.backup_error}",
-            hint="try again: haop backup",
+            hint="try again: haop backup; after a checksum error, find the damaged node: haop check",
         )
     if scheduled and found.newest and now - found.newest > _MAX_BACKUP_AGE:
         yield Finding(
@@ -245,7 +245,18 @@ def assess(
             message=f"the backups are not copied to the offsite store: {found.offsite_error or 'no answer'}; {last}",
             hint="see when it began: haop logs --node offsite",
         )
-    if found.test_error:
+    if found.unsound_backup:
+        yield Finding(
+            code="backup-untested",
+            severity=Severity.ERROR,
+            node=Archive.name,
+            message=f"a restore test found damaged data: {found.test_error or f'backup {found.unsound_backup}'}",
+            hint=Hint(
+                "find and repair the damaged node: haop check --contents; then: haop backup --full; haop drill restore",
+                "drill",
+            ),
+        )
+    elif found.test_error:
         yield Finding(
             code="backup-untested",
             severity=Severity.ERROR,

@@ -32,7 +32,8 @@ _ENTRIES = {
     "anew": _Entry.HISTORY,  # the repository was initialised although the cluster had an archive before
     "failed": _Entry.HISTORY,  # why the last scheduled backup has failed
     "untried": _Entry.HISTORY,  # why the last restore test has failed
-    "tried": _Entry.HISTORY,  # the backup of the last restore test that has passed
+    "tried": _Entry.HISTORY | _Entry.EARLY,  # the backup of the last restore test or drill that has passed
+    "unsound": _Entry.HISTORY | _Entry.EARLY,  # the backup in which a later one has found damaged data; else empty
     "scheduled": _Entry.HISTORY,  # its time is that of the last scheduled backup
     "README.txt": _Entry.HISTORY | _Entry.EARLY,
     "offsite.begun": _Entry.HISTORY,  # there is an offsite copy, so backup.sh records what it moves and removes

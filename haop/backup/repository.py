@@ -36,6 +36,7 @@ _OFFSITE_SYNCED, _OFFSITE_ERROR = "copied", "uncopied"
 _HEALTH_TEXTS = {  # with the text field of `Health` that has the rest of the line
     "failed": "backup_error",
     "untried": "test_error",
+    "unsound": "unsound_backup",
     "elsewhere": "offsite_backup",
     "conflict": "conflict",
 }
@@ -130,6 +131,8 @@ class Backup:
     stored_bytes: int | None = None  # None: it is not compressed
     kept: bool = False  # never removed
     drilled: bool = False  # the last backup that a drill restored; never removed
+    passed: bool = False  # the last backup that passed a restore test or a drill; never removed
+    suspect: bool = False  # a test has found damaged data since, and this backup is newer than the one that passed
     intact: bool = True  # no known damage in it or its parents
 
     @property
@@ -185,6 +188,7 @@ class Health:
     offsite_error: str | None = None  # why a later offsite copy failed
     offsite_error_since: datetime | None = None
     test_error: str | None = None  # why the last restore test failed
+    unsound_backup: str | None = None  # a test has found damaged data in it, and none has passed since
     backup_error: str | None = None  # why the last scheduled backup has failed
     free_bytes: int | None = None  # of the disk
     free_share: float | None = None
@@ -260,7 +264,7 @@ class Repository:
         """Whether the WAL after the backup was pruned, while the backup or one of its children is kept."""
         history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
         numbers, last = self.numbers(history), self.number(backup.end)
-        kept = any(backup.id in self.chain(each) for each in self.backups if each.kept or each.drilled)
+        kept = any(backup.id in self.chain(each) for each in self.backups if each.kept or each.drilled or each.passed)
         return kept and last + 1 not in numbers and any(number > last for number in numbers)
 
     @property
@@ -278,7 +282,8 @@ class Repository:
             end = self.segments[self.history.timeline_of(last, self.segment_bytes), last].written
             if last == self.numbers(self.history)[-1] and self.health.current:
                 end = max(end, self.health.current)
-            found.append(Range(usable[0].ended, max(end, usable[0].ended), usable))
+            begin = min(each.ended for each in usable)
+            found.append(Range(begin, max(end, begin), usable))
         return tuple(found)
 
     def _segment_runs(self) -> Iterator[tuple[int, int]]:
@@ -505,9 +510,11 @@ def _backups(
             contents[match[1]][match[2]] = size
     forks = {(str(fork.timeline), fork.at) for history in histories for fork in history.forks}
     found: dict[str, Backup] = {}
-    for name, sizes in sorted(contents.items()):
+    ordered, tried = _in_order(texts, contents), "".join(texts.get("tried", ()))
+    has_passed = any(each.id == tried for each in ordered)
+    for backup in ordered:
+        name, sizes = backup.id, contents[backup.id]
         with suppress(ValueError):
-            backup = parse_backup(" ".join(texts.get(f"backups/{name}.info", ())))
             # Format 2 has this mark also for a backup whose history a restore abandoned; it is undamaged.
             mark = texts.get(f"backups/{name}.unusable")
             left = _ENDS_AT.match(" ".join(mark or ()))
@@ -515,13 +522,23 @@ def _backups(
             has_parent = backup.parent is None or (backup.parent in found and found[backup.parent].intact)
             found[name] = replace(
                 backup,
-                id=name,
                 stored_bytes=None if "/PG_VERSION" in sizes else sum(sizes.values()),
                 kept=f"backups/{name}.keep" in texts,
                 drilled=name in texts.get("drilled", ()),
+                passed=name == tried,
+                suspect=bool(texts.get("unsound")) and (tried in found or not has_passed),
                 intact=unmarked and has_parent and bool(sizes.keys() - {"/backup_manifest", "/checksums"}),
             )
     return tuple(found.values()), tuple(sorted(contents.keys() - found.keys()))
+
+
+def _in_order(texts: Mapping[str, Sequence[str]], names: Iterable[str]) -> list[Backup]:
+    """The backups with a readable .info, the oldest first. The WAL decides, because a clock may have been wrong."""
+    found = []
+    for name in names:
+        with suppress(ValueError):
+            found.append(replace(parse_backup(" ".join(texts.get(f"backups/{name}.info", ()))), id=name))
+    return sorted(found, key=lambda each: (each.timeline, each.start, each.id))
 
 
 def _points(lines: Sequence[str]) -> Iterator[Point]:

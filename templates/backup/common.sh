@@ -17,11 +17,18 @@ start_keepalive() {
     trap 'kill "$ticker"' EXIT
 }
 
+# A time in the future is not recent: after a wrong clock, periodic work would wait until then.
+is_recent() {  # a file, minutes
+    [ -e "$1" ] && changed_at=$(stat -c %Y "$1" 2>/dev/null) || return 1
+    set -- "$(($(date +%s) - changed_at))" "$(($2 * 60))"
+    [ "$1" -lt "$2" ] && [ "$1" -gt -600 ]  # a file server's clock may be a little ahead
+}
+
 # Prints the metadata files of a repository, as haop/backup/repository.py parses them.
 print_catalogue() {  # its folder
     echo 'format 3'
     for file in "$1"/backups/*.info "$1"/backups/*.keep "$1"/backups/*.left "$1"/backups/*.unusable "$1"/wal/*.history \
-        "$1/points" "$1/undone" "$1/damaged" "$1/drilled" "$1/segment_size" "$1/version" "$1/ended"; do
+        "$1/points" "$1/undone" "$1/damaged" "$1/drilled" "$1/tried" "$1/unsound" "$1/segment_size" "$1/version" "$1/ended"; do
         if [ ! -f "$file" ]; then continue; fi
         echo "text ${file#"$1"/}"
         while read -r line || [ "$line" ]; do printf 'text %s %s\n' "${file#"$1"/}" "$line"; done <"$file"

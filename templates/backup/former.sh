@@ -58,9 +58,10 @@ former_histories() {  # prints their names
     for folder in "$repository"/former/[0-9]*; do if [ -f "$folder/system_identifier" ]; then echo "${folder##*/}"; fi; done
 }
 
-# Prints the former histories that ended more than HAOP_KEEP ago, and have no kept backup; none while the present one has no backup.
+# Prints the former histories that ended more than HAOP_KEEP ago, and have no kept backup; none while the present one has no
+# backup, or fails its restore tests.
 expired_histories() {
-    if [ ! -d "$repository/former" ] || [ -z "$(newest_restorable)" ]; then return; fi
+    if [ ! -d "$repository/former" ] || [ -z "$(newest_restorable)" ] || tests_fail; then return; fi
     former_histories | while read -r name; do
         if [ "$(find "$repository/former/$name/backups" -maxdepth 1 -name '*.keep' 2>/dev/null)" ]; then continue; fi
         awk -v before="$(($(date -u +%s) - HAOP_KEEP))" -v name="former/$name" \

@@ -61,7 +61,7 @@ write_status() {  # a file suffix, a text: for `haop status`. Follows no symboli
 }
 
 refresh_listing() {  # wal or backups: lists that folder of the store, every six hours
-    if [ "$(find "$state/$1.seen" -mmin -360 2>/dev/null)" ]; then return; fi
+    if is_recent "$state/$1.seen" 360; then return; fi
     # A backup without its .info is not complete.
     list_store --files-only "$here$1" >"$state/$1.all" && awk '
         { found[$0] = 1 }
@@ -73,7 +73,7 @@ copy_wal() {
     refresh_listing wal || return 1
     find "$repository/wal" -maxdepth 1 -type f -size +0 -name '[0-9A-F]*' ! -name '*.partial*' ! -name '*.damaged' |
         sed -E 's|.*/||; s/[.](zst|gz)$//' | sort -u >"$state/wal.here"
-    if [ -z "$(without_stored <"$state/wal.here")" ] && [ "$(find "$state/partial" -mmin -5 2>/dev/null)" ] &&
+    if [ -z "$(without_stored <"$state/wal.here")" ] && is_recent "$state/partial" 5 &&
         [ ! -f "$repository/offsite.restored" ] && [ ! -f "$repository/offsite.aside" ] && [ ! -f "$repository/offsite.going" ]; then return; fi
     verify_line && mirror_abandoned || return 1
     without_stored <"$state/wal.here" >"$state/wal.due"
@@ -84,7 +84,7 @@ copy_wal() {
         if [ "$((left % 20))" -eq 19 ]; then write_status failed-copy_wal "$failing $left WAL files are left to copy"; fi
         rclone deletefile "${here}wal/$name.partial.gz" </dev/null 2>/dev/null || true
     done <"$state/wal.due"
-    if [ -z "$(find "$state/partial" -mmin -5 2>/dev/null)" ]; then copy_partial && detect_other_writers; fi
+    if ! is_recent "$state/partial" 5; then copy_partial && detect_other_writers; fi
 }
 
 without_stored() {  # prints the names of the input that the store does not have in any form
@@ -139,7 +139,7 @@ mirror_abandoned() {
 # does not empty the store.
 prune_store() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
-    if [ "$(find "$state/remove" -mmin -360 2>/dev/null)" ]; then return; fi
+    if is_recent "$state/remove" 360; then return; fi
     : >"$state/remove"
     sed -n 's|^\([A-Za-z0-9./_]*\)$|/\1|p' "$repository/offsite.removed" 2>/dev/null | sed 's/[.]gz$/.{gz,zst}/' >"$state/removing"
     if [ -s "$state/removing" ]; then
@@ -161,7 +161,7 @@ has_wal() {  # timeline, LSN, seconds since 1970
 
 copy_metadata() {
     rclone copy "$repository" "$here" --max-depth 1 </dev/null \
-        --include '/{README.txt,segment_size,points,undone,drilled,version,ended,system_identifier}'
+        --include '/{README.txt,segment_size,points,undone,drilled,tried,unsound,version,ended,system_identifier}'
 }
 
 copy_backups() {

@@ -21,7 +21,7 @@ finish_line() {  # the folder of a former history; changes the variables of its 
 }
 
 prune_former() {  # every six hours; as in prune_store, no file younger than HAOP_KEEP
-    if [ -z "$HAOP_KEEP" ] || [ ! -f "$repository/offsite.expired" ] || [ "$(find "$state/expired" -mmin -360 2>/dev/null)" ]; then return; fi
+    if [ -z "$HAOP_KEEP" ] || [ ! -f "$repository/offsite.expired" ] || is_recent "$state/expired" 360; then return; fi
     tr -cd '0-9A-Za-z\n-' <"$repository/offsite.expired" | grep -vxF -e "$line" -e '' >"$state/expired" || true
     while read -r name; do
         (

@@ -2,24 +2,43 @@
 
 # Prints each backup, the newest first, with its retention:
 #   window   kept with all later WAL: the backups of the last HAOP_KEEP seconds and the last one before, so that any point
-#            in that time can be restored; the HAOP_MINIMUM newest; and their parents
-#   alone    kept with only the WAL that makes it consistent: marked by an operator, or the last that a drill has restored,
-#            or the parent of such a backup
+#            in that time can be restored; the HAOP_MINIMUM newest; while restore tests fail, the last that has passed one;
+#            and their parents
+#   alone    kept with only the WAL that makes it consistent: marked by an operator, or the last that has passed a drill or a
+#            restore test, or the parent of such a backup
 #   doomed   expired
 retention() {
-    list_backups | awk -v since="$(timestamp_ago "$HAOP_KEEP")" -v minimum="$HAOP_MINIMUM" -v drilled="$(cat "$repository/drilled" 2>/dev/null)" '
+    tried=$(cat "$repository/tried" 2>/dev/null || true) fallback=''
+    if tests_fail; then fallback=$(restorable_backups | grep -xF -e "$tried" || true); fi
+    list_backups | awk -v since="$(timestamp_ago "$HAOP_KEEP")" -v now="$(timestamp_ago 0)" -v minimum="$HAOP_MINIMUM" \
+        -v drilled="$(cat "$repository/drilled" 2>/dev/null)" -v tried="$tried" -v fallback="$fallback" '
         { id[NR] = $1; parent[$1] = $2; usable[$1] = $9 == "yes"; wal[$1] = $4 " " $5 }
-        $1 > since { window[$1] = 1 }
-        $8 == "kept" || $1 == drilled { alone[$1] = 1 }
-        $1 <= since && $9 == "yes" { before = $1 }
+        $8 == "kept" || $1 == drilled || $1 == tried { alone[$1] = 1 }
         END {
-            window[before] = 1
+            # After a wrong clock: a backup that is dated in the future is as old as the next one, and none is older than
+            # the one before it.
+            for (at = NR; at; at--) date[at] = id[at] > now && at < NR ? date[at + 1] : id[at]
+            for (at = 1; at <= NR; at++) {
+                if (date[at] > since) has_begun = 1
+                if (has_begun) window[id[at]] = 1; else if (usable[id[at]]) before = id[at]
+            }
+            window[before] = window[fallback] = 1
             for (at = NR; at && count < minimum; at--) if (usable[id[at]]) { window[id[at]] = 1; count++ }
             for (at = NR; at; at--) {
                 if (window[id[at]]) window[parent[id[at]]] = 1; else if (alone[id[at]]) alone[parent[id[at]]] = 1
                 print id[at], window[id[at]] ? "window" : alone[id[at]] ? "alone" : "doomed", wal[id[at]]
             }
         }'
+}
+
+# Prints HAOP_KEEP, extended so that a time without backups counts as two days at most. A schedule takes a backup each day, so
+# a longer time may be a jump of the clock, which would expire all backups at once.
+keep_for_schedule() {
+    if [ -z "$HAOP_KEEP" ]; then return; fi
+    list_backups | cut -d ' ' -f 7 | sort -rn | awk -v now="$(date +%s)" -v keep="$HAOP_KEEP" -v most=172800 '
+        BEGIN { later = now }
+        $1 < later && now - later + most < keep { if (later - $1 > most) keep += later - $1 - most; later = $1 }
+        END { printf "%.0f\n", keep }'
 }
 
 expired_backups() { retention | awk '$2 == "doomed" { print $1 }'; }
@@ -40,7 +59,7 @@ prune() {
         echo "$id"
     done
     prune_wal
-    oldest=$(printf '%s\n' "$fates" | awk '$2 == "window" { id = $1 } END { print id }')
+    oldest=$(printf '%s\n' "$fates" | awk '$2 == "window" { print $1 }' | sort | head -n 1)
     names_before "$oldest" | while read -r file; do rm -f "$file"; done
     if [ -f "$repository/points" ]; then
         awk -v since="$(list_backups | awk -v oldest="$oldest" '$1 == oldest { print $7 }')" \

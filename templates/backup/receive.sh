@@ -180,7 +180,7 @@ tend() {  # every ten seconds
         if df -Pk "$repository" | awk 'NR == 2 { exit !($4 < $2 / 50) }'; then sh "$0" prune >/dev/null 2>&1 || true; fi  # the disk is full
         return
     fi
-    if [ -z "$(find "$repository/slots" -mmin -5 2>/dev/null)" ]; then
+    if ! is_recent "$repository/slots" 5; then
         if renew_slots; then touch "$repository/slots"; fi
     fi
     names_can_wait "$timeline" "$written" || record_names || true

@@ -95,18 +95,6 @@ newest_timeline() {
     echo "$((0x${newest:-0}))"
 }
 
-# A line for each backup, the oldest first: ID PARENT TIMELINE START END KIB ENDED, "kept" or "-", and "yes" if it and its
-# parents are undamaged and belong to the primary's history.
-list_backups() {
-    for folder in "$backups"/[0-9]*Z; do
-        if [ ! -d "$folder" ] || [ ! -s "$folder.info" ]; then continue; fi
-        read -r info <"$folder.info" || true
-        if [ -e "$folder.keep" ]; then mark=kept; else mark=-; fi
-        if [ -e "$folder.unusable" ] || [ -e "$folder.left" ]; then mark="$mark no"; else mark="$mark yes"; fi
-        echo "$info $mark"
-    done | awk 'NF == 9 { if ($2 != "-" && usable[$2] != "yes") $9 = "no"; usable[$1] = $9; print }'
-}
-
 continuous_from() {  # the number of the segment after the last gap or damage; nothing if there is no WAL
     numbered_segments | awk -v damaged=" $(tr '\n' ' ' 2>/dev/null <"$repository/damaged")" '
         # The rest of a partial segment may never have arrived, unless another timeline has it.
@@ -114,14 +102,6 @@ continuous_from() {  # the number of the segment after the last gap or damage; n
         index(damaged, " " substr($2, 1, 24) " ") { first = $1 + 1 }
         { whole = ($1 == last && whole) || $2 !~ /partial/; last = $1 }
         END { if (NR) printf "%.0f\n", first }'
-}
-
-newest_restorable() {  # the newest backup that can be recovered to the present; nothing if there is none
-    segment_size
-    begin=$(continuous_from)
-    list_backups | while read -r name _ _ start _ _ _ _ usable; do
-        if [ "$usable" = yes ] && [ "$begin" ] && [ "$(($(position "$start") / size))" -ge "$begin" ]; then echo "$name"; fi
-    done | tail -n 1
 }
 
 notify_offsite() {  # removed or aside, a name: records it for offsite.sh, which does the same in the store
@@ -146,7 +126,6 @@ find_backup() {  # ID: sets backups to the folder that has it, which may be that
 require_backup() { if [ ! -d "$backups/$1" ]; then refuse "there is no backup $1"; fi; }
 keep() { find_backup "$1" && : >"$backups/$1.keep"; }
 unkeep() { find_backup "$1" && rm -f "$backups/$1.keep"; }
-drilled() { echo "$1" | write_file "$repository/drilled"; }  # the last backup that a drill has restored is not pruned
 point() { append "$repository/points" "$2 $(now) $1 $3" && names record; }
 undone() { append "$repository/undone" "$1 $(now) $2"; }
 damaged() { if [ "$#" -gt 0 ]; then printf '%s\n' "$@" | write_file "$repository/damaged"; else rm -f "$repository/damaged"; fi; }
@@ -176,7 +155,7 @@ health() {
     fi
     echo "restorable $(newest_restorable)"
     if [ -e "$repository/anew" ] && [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi
-    for name in failed untried; do print_labelled "$name" "$repository/$name"; done
+    for name in failed untried unsound; do print_labelled "$name" "$repository/$name"; done
     print_labelled conflict "$conflict"
     for folder in "$repository"/displaced/*; do if [ -d "$folder" ]; then echo "displaced ${folder##*/}"; fi; done
     print_labelled copied "$repository/offsite.copied"

@@ -27,7 +27,7 @@ take() {  # prints the new backup's line of list_backups
     if [ "$spaces" ]; then refuse "tablespaces cannot be backed up ($spaces): move their tables to pg_default"; fi
     parent=$(newest_restorable)
     # An incremental backup reads only changed blocks, so it is taken from the primary. A standby would first have to wait for a checkpoint.
-    if [ -z "$incremental_backups" ] || [ "${1:-}" = full ] || [ -z "$parent" ] ||
+    if [ -z "$incremental_backups" ] || [ "${1:-}" = full ] || [ -z "$parent" ] || is_in_future "$parent" ||
         ! base_backup read-write --incremental "$backups/$parent/backup_manifest"; then
         # The first backup is taken from the primary: a standby's may need WAL from before the start of the archive.
         if [ "$parent" ]; then base_backup prefer-standby; else base_backup read-write; fi
@@ -47,17 +47,26 @@ take() {  # prints the new backup's line of list_backups
     mv "$new" "$backups/$id"
     sync "$backups"
     rm -f "$repository/failed"
-    list_backups | tail -n 1
+    list_backups | grep "^$id "
 }
 
 manifest_field() {  # name; the manifest has one WAL range for each timeline, the newest first
     sed -n "s/.*\"$1\": \"\{0,1\}\([^\", }]*\).*/\1/p" "$new/backup_manifest"
 }
 
+# A backup without WAL waits until the owner's archive_command has archived that WAL: for ever, if the command fails. A backup
+# with WAL does not wait. It fails if the server has removed the WAL meanwhile, but then the command works.
 base_backup() {  # target_session_attrs, further options
+    waits=$(maintenance_psql "$(conninfo "$1" "$HAOP_MONITOR_USER")" \
+        -c "SELECT mode = 'always' OR (mode = 'on' AND NOT pg_is_in_recovery()) FROM current_setting('archive_mode') AS mode") || true
+    if [ "$waits" = t ] && copy_server "$@" --wal-method fetch; then return; fi
+    copy_server "$@" --wal-method none
+}
+
+copy_server() {  # target_session_attrs, further options
     from=$1
     shift
-    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --wal-method none --label "$id" --no-sync "$@"
+    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --label "$id" --no-sync "$@"
     rm -rf "$new"
     # The server spends less on compressing the data than on encrypting them for TLS, and with a worker it keeps
     # reading meanwhile. Not every build has zstd.
@@ -96,18 +105,18 @@ await_received() {  # timeline, LSN: a backup cannot be restored without the WAL
 due_backup() {
     if [ -z "$HAOP_TIMES" ]; then return; fi
     newest=$(newest_restorable)
-    if [ -z "$newest" ]; then echo full; return; fi
+    if [ -z "$newest" ] || is_in_future "$newest"; then echo full; return; fi
     passed=$(for time in $HAOP_TIMES; do
         for day in 0 86400; do printf '%s\n' "$(timestamp_ago "$day" | cut -c -9)${time%:*}${time#*:}00Z"; done
     done | awk -v now="$(timestamp_ago 0)" -v newest="$newest" '$0 <= now && $0 > newest')
     if [ -z "$passed" ]; then return; fi
-    list_backups | awk -v since="$(timestamp_ago "$((HAOP_FULL - 3600))")" '
-        $2 == "-" && $9 == "yes" && $1 > since { recent = 1 }
+    list_backups | awk -v since="$(timestamp_ago "$((HAOP_FULL - 3600))")" -v now="$(timestamp_ago 0)" '
+        $2 == "-" && $9 == "yes" && $1 > since && $1 <= now { recent = 1 }
         END { print recent ? "changes" : "full" }'
 }
 
 run_schedule() {
-    if [ "$(find "$repository/checked" -mmin -1 2>/dev/null)" ] || [ "$(find "$repository/failed" -mmin -10 2>/dev/null)" ] ||
+    if is_recent "$repository/checked" 1 || is_recent "$repository/failed" 10 ||
         ! lock_backups; then return; fi
     kind=$(due_backup)
     touch "$repository/checked"
@@ -121,7 +130,7 @@ run_schedule() {
         log_line ERROR "the scheduled backup failed: $why"
         printf '%s\n' "$why" | write_file "$repository/failed" || true
     fi
-    HAOP_LOCKED=yes sh "$0" prune >/dev/null 2>&1 || true  # also if the disk is full
+    HAOP_LOCKED=yes HAOP_KEEP=$(keep_for_schedule) sh "$0" prune >/dev/null 2>&1 || true  # also if the disk is full
 }
 
 error_of() {  # the output of a failed program: prints its error, else its last line

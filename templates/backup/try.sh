@@ -10,8 +10,7 @@ try() {
     if [ -z "$id" ]; then refuse 'no backup can be restored to the present'; fi
     lower_priority
     if output=$(restore_for_test 2>&1); then
-        echo "$id" | write_file "$repository/tried"
-        rm -f "$repository/untried"
+        record_passed "$id"
         log_line LOG "restored backup $id for a test"
         return
     fi
@@ -21,10 +20,23 @@ try() {
     return 1
 }
 
+record_passed() {  # ID
+    echo "$1" | write_file "$repository/tried"
+    # Emptied, because the offsite store would keep a file that is deleted here.
+    if [ -s "$repository/unsound" ]; then write_file "$repository/unsound" </dev/null; fi
+    rm -f "$repository/untried"
+}
+
+drilled() { echo "$1" | write_file "$repository/drilled" && record_passed "$1"; }  # ID
+unsound() { echo "$1" | write_file "$repository/unsound"; }  # ID
+
+# A test that lacked space says nothing about the backups, and keeping more WAL for it would fill the disk.
+tests_fail() { [ -s "$repository/unsound" ] || grep -qsv '^backup [0-9TZ]*: it needs ' "$repository/untried"; }
+
 is_time_to_try() {  # in the night, when the schedule has just taken a backup
-    [ "$HAOP_TRY" != 0 ] && [ "$(find "$repository/scheduled" -mmin -60 2>/dev/null)" ] &&
-        [ -z "$(find "$repository/tried" -mmin "-$((HAOP_TRY / 60))" 2>/dev/null)" ] &&
-        [ -z "$(find "$repository/untried" -mmin -600 2>/dev/null)" ]
+    [ "$HAOP_TRY" != 0 ] && is_recent "$repository/scheduled" 60 &&
+        ! is_recent "$repository/tried" "$((HAOP_TRY / 60))" &&
+        ! is_recent "$repository/untried" 600
 }
 
 restore_for_test() {
@@ -42,12 +54,12 @@ SPACE
     for _ in 1 2; do  # the last segment may have been copied while it was written
         # shellcheck disable=SC2086 # a word for each
         found=$(sh "$0" scan "$start" "$end" - - $runs) || return 1
-        unsound=$(printf '%s\n' "$found" | sed -n 's/^damaged //p')
-        if [ -z "$unsound" ]; then break; fi
+        segment=$(printf '%s\n' "$found" | sed -n 's/^damaged //p')
+        if [ -z "$segment" ]; then break; fi
     done
-    if [ "$unsound" ]; then
-        append "$repository/damaged" "$unsound"
-        refuse "WAL segment $unsound is damaged"
+    if [ "$segment" ]; then
+        append "$repository/damaged" "$segment"
+        refuse "WAL segment $segment is damaged"
     fi
     stop=$(printf '%s\n' "$found" | sed -n 's/^stop //p')
     timeline=$(newest_timeline)  # the copy is deleted, so it need not have the timeline of its last record
@@ -59,6 +71,10 @@ SPACE
     for part in $(printf '%s\n' "$answer" | sed -n 's/^damaged //p'); do
         echo 'a file differs from the manifest' | write_file "$backups/$part.unusable"
     done
-    if [ "$status" -eq 0 ] && ! printf '%s\n' "$answer" | grep -qx whole; then refuse 'pg_amcheck found damage'; fi
+    if printf '%s\n' "$answer" | grep -qx damaged; then
+        unsound "$id"
+        refuse "$(printf '%s\n' "$answer" | sed -n 's/^haop: damage: //p' | head -n 1)"
+    fi
+    if [ "$status" -eq 0 ] && ! printf '%s\n' "$answer" | grep -qx whole; then refuse 'the copy was not checked'; fi
     return "$status"
 }

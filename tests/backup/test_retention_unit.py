@@ -69,7 +69,7 @@ def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID=a\nOFFSITE_KEY=b\nOFFSITE_PASSWORD=to open it\n")
     cluster = with_repository(made, folder / "backups", f'keep = "{keep}"\n[offsite]\nstore = "s3://bucket"')
     (folder / "backups" / "offsite.removed").write_text("backups/20200101T000000Z.info\n")
-    (remove,) = re.findall(r"(?ms)^prune_store\(\) \{.*?^\}", cluster.stack()["offsite.sh"])
+    remove = "\n".join(re.findall(r"(?ms)^(?:is_recent|prune_store)\(\) \{.*?^\}", cluster.stack()["offsite.sh"]))
     script = f'state=. here=closed: repository=$HAOP_REPOSITORY\nrclone() {{ echo "$@"; }}\n{remove}\nprune_store'
     environment = {"PATH": os.environ["PATH"], **cluster.services()["offsite"].environment}
     done = subprocess.run(

@@ -334,3 +334,14 @@ def test_retention_keeps_parents_and_the_whole_recovery_window(
     if before := [number for number, (age, *_) in enumerate(backups) if usable[number] and age >= keep]:
         assert before[-1] in left, "the first moments that are kept need the backup before them"
     assert sum(usable[number] for number in left) >= min(minimum, sum(usable))
+
+
+def test_after_damaged_data_a_restore_prefers_the_backup_that_passed_if_its_wal_reaches_as_far() -> None:
+    found = repository(f"text tried {CHANGES}", f"text unsound {LAST}", *segments(2, [5]))
+    path = route(found, Target(), NOW)
+    assert [(each.id, each.suspect) for each in path.backups] == [(CHANGES, False), (LAST, True), (FIRST, False)]
+    assert route(found, Target(is_test=True), NOW).backups[0].id == LAST
+    passed = path.backups[0]
+    wal = wal_run(found, path.history, passed.start)
+    assert choose(found, path, passed, wal, Scan(stop=Lsn(9 * SIZE), end=Lsn(9 * SIZE + 8))).backup == passed
+    assert choose(found, path, passed, wal, Scan(stop=Lsn(3 * SIZE), end=Lsn(3 * SIZE + 8), damaged="3")) is None

@@ -50,6 +50,8 @@ def _document(repository: Repository) -> dict[str, object]:
                 "stored_bytes": each.stored_bytes or each.kibibytes * 1024,
                 "kept": each.kept,
                 "drilled": each.drilled,
+                "passed": each.passed,
+                "suspect": each.suspect,
                 "later_wal": not repository.is_standalone(each),
                 "usable": repository.is_usable(each),
             }
@@ -93,6 +95,8 @@ def _state(repository: Repository, backup: Backup) -> str:
         "undone by a restore": backup.intact and not repository.is_usable(backup),
         "kept": backup.kept,
         "kept: last drill": backup.drilled and not backup.kept,
+        "kept: last passed test": backup.passed and not backup.drilled and not backup.kept,
+        "may have damaged data": backup.suspect and backup.intact,
     }
     return ", ".join(mark for mark, applies in marks.items() if applies)
 

@@ -17,6 +17,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _ARCHIVE_SECONDS = 60.0
@@ -65,7 +66,7 @@ def _restore_and_verify(stage: Stage) -> Restoration:
         lag = time.monotonic() - before
     stage.note("the target of the restore", primary, at=before)
     stage.hold(1)  # the clients write rows that the copy must not contain
-    backup, damage, rows = _restore_copy(stage, Target(lsn=target))
+    backup, damage, rows = _restore_copy(stage, Target(lsn=target, is_test=True))
     needed, forbidden = _expected_rows(stage.ledger, before, after)
     return Restoration(
         backup=backup,
@@ -87,10 +88,15 @@ def _restore_copy(stage: Stage, target: Target) -> tuple[str, str, frozenset[int
         found = recovery.audit(database, queries.ROWS, lambda event: stage.note(event, stage.target))
     except HaopError as error:
         return newest, f"backup {newest} cannot be restored: {error.message}", frozenset()
-    service.run("drilled", recovery.choice.backup.id)
-    damage = "" if found.indexes_valid else "pg_amcheck found damage in the restored copy"
-    if recovery.warnings:  # the restore fell back to an older backup
+    damage, restored = "", recovery.choice.backup.id
+    if not found.indexes_valid:
+        damage = f"a table or an index of backup {restored} is damaged; find the damaged node: haop check --contents"
+        with tolerated("the damage was not stored for haop status"):  # the service may be that of an older release
+            recovery.service.run("unsound", restored)
+    elif recovery.warnings:  # the restore fell back to an older backup
         damage = f"backup {newest} cannot be restored: {recovery.warnings[0]}"
+    else:
+        recovery.service.run("drilled", restored)
     return newest, damage, queries.own_rows(tuple(map(int, line.split("|"))) for line in found.lines)
 
 

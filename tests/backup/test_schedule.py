@@ -1,0 +1,117 @@
+"""What the schedule takes and prunes after a wrong clock, and while restore tests fail. Runs the script's functions."""
+
+import os
+import subprocess
+import time
+from datetime import UTC, datetime
+
+import pytest
+
+from haop.backup.repository import parse
+from haop.model.lsn import Lsn
+from tests import support
+from tests.backup.support import with_repository
+
+pytestmark = pytest.mark.quick
+
+DAY, SIZE = 86400, 2**24
+
+
+class Backups:
+    """A repository that keeps 10 days, and gets two WAL segments with each backup."""
+
+    def __init__(self, folder):
+        self.home, self.ids, self._script = folder / "backups", [], folder / "backup.sh"
+        cluster = with_repository(support.make_project(folder / "shop"), self.home, 'keep = "10d"\nminimum = 1')
+        self._environment = {**cluster.services()["backup"].environment, "PATH": os.environ["PATH"]}
+        functions = cluster.stack()["backup.sh"].partition("# --- The command.")[0]
+        without_server = "confirmed=; require_writer() { :; }; take() { :; }"
+        self._script.write_text(f'{functions}\n{without_server}\neval "$@"\n')
+        (self.home / "wal").mkdir()
+        (self.home / "offsite.begun").touch()
+
+    def add(self, days_ago, parent="-"):
+        at, start = int(time.time() - days_ago * DAY), (2 * len(self.ids) + 1) * SIZE
+        self.ids.append(name := f"{datetime.fromtimestamp(at, UTC):%Y%m%dT%H%M%SZ}")
+        (folder := self.home / "backups" / name).mkdir(parents=True)
+        (folder / "base.tar.gz").write_text(name)
+        folder.with_suffix(".info").write_text(f"{name} {parent} 1 {Lsn(start + 40)} {Lsn(start + 80)} 8 {at}\n")
+        for position in (start, start + SIZE):
+            (self.home / "wal" / f"{Lsn(position).segment(1, SIZE)}.gz").write_text(name)
+        return name
+
+    def run(self, command):
+        return subprocess.check_output(("sh", self._script, command), env=self._environment, text=True).splitlines()
+
+    def read(self):
+        return parse(self.run("state alone"))
+
+
+@pytest.fixture
+def backups(folder):
+    return Backups(folder)
+
+
+def test_child_of_a_backup_from_the_future_is_usable_and_the_newest(backups):
+    child = backups.add(0, future := backups.add(-40))
+    found = backups.read()
+    assert [(each.id, each.intact) for each in found.backups] == [(future, True), (child, True)]
+    assert (found.health.newest, found.ranges[0].begin) == (found.backups[1].at, found.backups[1].ended)
+    assert backups.run(f"backup_chain {child}") == [f"{future} 8", f"{child} 8"]
+
+
+@pytest.mark.parametrize(
+    ("ages", "due"), [([-40], ["full"]), ([2, -40], ["changes"]), ([9, -40], ["full"]), ([-40, 0], [])]
+)
+def test_backup_from_the_future_does_not_count_for_the_schedule(backups, ages, due):
+    for age in ages:
+        backups.add(age)
+    assert backups.run("due_backup") == due
+
+
+def test_marks_from_the_future_delay_neither_backups_nor_tests(backups):
+    for name in ("checked", "failed", "tried", "untried"):
+        (backups.home / name).touch()
+        os.utime(backups.home / name, (time.time() + 40 * DAY,) * 2)
+    assert "take a scheduled backup" in backups.run("run_schedule")[0]
+    assert backups.run("is_time_to_try && echo due") == ["due"]
+
+
+@pytest.mark.parametrize(
+    ("ages", "expired"),
+    [
+        ([-40, 12, 11, 1], [0, 1]),  # the future one expires with its neighbours
+        ([12, 11, 5, 400, 1], [0]),  # the clock was behind for one backup
+        ([-38, -39, -40, 0], []),  # the clock is behind
+    ],
+)
+def test_misdated_backup_expires_in_its_turn(backups, ages, expired):
+    names = [*map(backups.add, ages)]
+    assert {*backups.run("prune")} == {names[index] for index in expired}
+
+
+@pytest.mark.parametrize("jump", [0, 40])
+def test_jump_of_the_clock_does_not_make_the_schedule_prune_the_history(backups, jump):
+    names = [backups.add(jump + age + 0.5) for age in range(14, 0, -1)]
+    backups.run("run_schedule")
+    assert [each.id for each in backups.read().backups] == names[5 if jump else 4 :]
+
+
+@pytest.mark.parametrize(
+    ("failure", "keeps_later_wal"),
+    [("pg_amcheck found damage", True), ("it needs 9 MiB, and the disk has 1 MiB", False), (None, False)],
+)
+def test_last_backup_that_passed_stays_with_its_parent_here_and_offsite(backups, failure, keeps_later_wal):
+    older = backups.add(31)
+    passed = backups.add(29, backups.add(30))
+    between, _, newest = map(backups.add, (20, 11, 1))
+    (backups.home / "tried").write_text(f"{passed}\n")
+    if failure:
+        (backups.home / "untried").write_text(f"backup {newest}: {failure}\n")
+    assert backups.run("prune") == [between, older]
+    removed = (backups.home / "offsite.removed").read_text().split()
+    assert {name[8:24] for name in removed if name.startswith("backups/")} == {between, older}
+    segments = {int(name[20:28], 16) for name in removed if name.startswith("wal/")}
+    assert segments == ({1, 2} if keeps_later_wal else {1, 2, 4, 6, 7, 8})
+    found = backups.read()
+    assert found.is_standalone(found.backups[1]) is not keeps_later_wal
