@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from haop.backup import commands as backups
 from haop.backup.repository import Health
 from haop.cluster import Cluster
+from haop.doctor import gather_files
 from haop.doctor.facts import ALERT, FOLLOWER, ProtectionFacts
 from haop.doctor.gather_project import from_here
 from haop.drills import history
@@ -28,6 +29,7 @@ def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
         backups=_backups(cluster),
         notifier=_notifier(cluster),
         relation=own,
+        uncopied_files=gather_files.examine(project),
         proofs=_proofs(project) | _proof_of_follower(project, own),
     )
 

@@ -69,13 +69,14 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         if machine.is_protected and not machine.proved_at:
             machine = replace(machine, next_step=f"{where}haop drill follower")
         if facts.spec.follows:  # the other machine answers the other questions
-            return machine, replace(message, next_step="haop notify test") if message.is_protected else message
+            message = replace(message, next_step="haop notify test") if message.is_protected else message
+            return _with_files(facts, machine), message
     elif _is_spread(facts):
         reboot = ("host-down",), Hint("haop drill run host-down", "drill")
         machine = answer("lost_machine", lost, _other_host(facts), *reboot)
     else:
         reboot = ("power-cut",), Hint("haop drill run power-cut", "drill")
-        how = "its data, in the offsite store; the service is down until haop up --from-backup"
+        how = "the database, in the offsite store; the service is down until haop up --from-backup"
         machine = answer("lost_machine", lost, _offsite(facts), (), "haop copy ../rehearsal --offsite", how=how)
     return (
         answer(
@@ -93,9 +94,21 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
             ("restore",),
             Hint("haop drill restore", "drill"),
         ),
-        machine,
+        _with_files(facts, machine),
         message,
     )
+
+
+def _with_files(facts: Facts, machine: Answer) -> Answer:
+    """Yes or no is about the database: the operator may copy the application's files with other tools."""
+    match facts.protection.uncopied_files:
+        case Gap(applies=False):
+            files = "haop has no copy of the application's files, such as uploads"
+        case Gap(why=why):
+            files = f"haop cannot tell which files of the application have no copy: {why}"
+        case names:
+            files = f"no copy has the application's files in {', '.join(names)}" if names else ""
+    return replace(machine, why="; ".join(filter(None, (machine.why, files))) or None)
 
 
 def _unobserved(facts: Facts) -> Iterator[Obstacle]:

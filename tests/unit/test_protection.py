@@ -10,7 +10,12 @@ from haop.backup.repository import Health
 from haop.cli.output import doctor
 from haop.doctor.examination import judge
 from haop.doctor.facts import ProtectionFacts
+from haop.doctor.gather_files import uncopied
 from haop.doctor.protection import answers
+from haop.follow.application import survey
+from haop.follow.application.declared import Declared, Mount, Site
+from haop.follow.application.limits import Limits
+from haop.follow.application.places import Place, Places
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
 from tests.unit.test_doctor import container, healthy_facts, spec, status_finding
@@ -70,3 +75,38 @@ def test_a_yes_has_the_date_of_its_drill_or_names_the_drill():
         "proved_at": DRILLED.isoformat(),
     }
     assert (document["reboot"]["proved_at"], document["reboot"]["next"]) == (None, "haop drill run power-cut")
+
+
+@pytest.mark.parametrize(
+    ("files", "text"),
+    [
+        (("uploads", "./media"), "no copy has the application's files in uploads, ./media"),
+        (Gap("unknown", applies=False), "haop has no copy of the application's files, such as uploads"),
+        (Gap("bad YAML"), "haop cannot tell which files of the application have no copy: bad YAML"),
+    ],
+)
+@pytest.mark.parametrize("sidecars", [SIDECARS, {}])
+def test_lost_machine_names_the_files_without_a_copy(files, text, sidecars):
+    facts = spec(sidecars=sidecars)(seen(uncopied_files=files)(protected()))
+    assert doctor.document(judge(facts), ())["protection"]["lost_machine"]["why"].endswith(f"; {text}")
+
+
+@pytest.mark.parametrize(
+    ("copied", "exclude", "expected"),
+    [
+        (None, [], ["uploads", "./media"]),
+        (["/srv/shop"], [], ["uploads"]),
+        (["/srv/shop", "uploads"], [], []),
+        (["/srv/shop", "uploads"], ["./media", "uploads/raw"], ["uploads/raw", "./media"]),
+    ],
+)
+def test_mount_has_no_copy_unless_the_follower_copies_it(copied, exclude, expected):
+    sources = {"uploads": "/up", "./media": "/media", "/etc/ssl": "/ssl", "": "/cache", "/home/ann": "/ann"}
+    mounts = [Mount(service="web", source=source, target=target) for source, target in sources.items()]
+    mounts += [Mount(service="web", source="/srv/key", target="key", is_file=True)]
+    mounts += [Mount(service="db", source="data", target="/data")]
+    stack = Declared(project="shop", mounts=tuple(mounts), services={"web": {}})
+    limits = Limits(folder="/srv/shop", closed={}, system=["/etc"], homes=["/home/ann"], volume_prefixes=(), bound={})
+    places = copied and Places(places=[Place(name=each, location=each) for each in copied], user=0, group=0, private=())
+    found = survey.find(stack, Site("/srv/shop", "shop"), limits, [])
+    assert uncopied(*found, places, exclude) == (*expected, "/cache of web", "/home/ann", "/srv/key")
