@@ -35,7 +35,7 @@ tests_fail() { [ -s "$repository/unsound" ] || grep -qsv '^backup [0-9TZ]*: it n
 
 is_time_to_try() {  # in the night, when the schedule has just taken a backup
     [ "$HAOP_TRY" != 0 ] && is_recent "$repository/scheduled" 60 &&
-        ! is_recent "$repository/tried" "$((HAOP_TRY / 60))" &&
+        { [ -s "$repository/unsound" ] || ! is_recent "$repository/tried" "$((HAOP_TRY / 60))"; } &&
         ! is_recent "$repository/untried" 600
 }
 
