@@ -122,6 +122,10 @@ class Feature:
         """Forget the losses that the feature reports. Returns what was lost."""
         return ()
 
+    def acknowledge_alone(self, project: Project) -> Iterable[str]:
+        """As `acknowledge`, but only called if nothing else was open: consent to lost commits must not delete files."""
+        return ()
+
     def after_join(self, cluster: Cluster, start: Path) -> None:
         """`haop join`, run in the folder `start`, has made this machine an operator of a cluster over hosts."""
 

@@ -137,7 +137,7 @@ class FollowFeature(Feature):
 
         yield on_event
 
-    def acknowledge(self, project: Project) -> Iterable[str]:
+    def acknowledge_alone(self, project: Project) -> Iterable[str]:
         if not project.spec.has_link:
             return ()
         from haop.follow.application import acknowledgement, stale_services

@@ -26,11 +26,13 @@ class HandOver:
     def __init__(self, cluster: Cluster, chosen: Plan, operator: Operator) -> None:
         self._cluster, self._chosen, self._operator = cluster, chosen, operator
         self._peer, self._is_planned = chosen.peer, chosen.way is Way.PLANNED
+        self._said = {*chosen.lines}
 
     def run(self, prepare: Callable[[Cluster], None]) -> bool:
         """Returns whether the node has the source's last record. `prepare` finds the source's Compose files here."""
         if not self._chosen.ends_outage:
-            self._copy_files()  # so that the last round is short
+            # So that the last round is short. If it would fail beside a running application, this one does.
+            self._copy_files(is_last=not self._chosen.stops_application)
             self._require_all_mounts()
             prepare(self._cluster)
         has_primary = self._catch_up()
@@ -52,7 +54,8 @@ class HandOver:
 
     def _warn_if_new(self, lines: Iterable[str]) -> None:
         for line in lines:
-            if line not in self._chosen.lines:
+            if line not in self._said:
+                self._said.add(line)
                 self._operator.warn(line)
 
     def _copy_files(self, *, is_last: bool = False, has_yielded: bool = False) -> None:

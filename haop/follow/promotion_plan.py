@@ -166,7 +166,7 @@ def _image_lines(project: Project, chosen: Plan) -> Iterator[str]:
         return
     images = service_images.ServiceImages(project, Containers("", None))
     if stale := ", ".join(service_images.services_of(images.stale(images.to_start()))):
-        action = "; it is fetched first, if possible" if chosen.starts_application else ""
+        action = "; if possible, it is fetched before the start" if chosen.starts_application else ""
         yield f"this machine lacks the image that {chosen.peer} runs for {stale}{action}"
 
 

@@ -56,18 +56,11 @@ class Serving:
     def prepare(self, cluster: Cluster) -> None:
         """While the source still serves: do whatever need not wait for its stop."""
         self.renew_service(cluster)
-        if self._application and (self._chosen.starts_application or places.copied(self._project)):
-            self._require_images(self._application)
-        if self._application and self._chosen.starts_application:
-            try:
-                self._application.create(self._operator)
-            except HaopError as error:
-                if self._chosen.way is Way.PLANNED:
-                    ways_out = (
-                        f"{error.hint or 'correct that'}; or go on without it: haop promote --no-start-application"
-                    )
-                    hint = Hint(ways_out, includes=[error.hint])
-                    raise HaopError(f"the application cannot start here: {error.message}", hint=hint) from error
+        if self._application and self._chosen.can_wait:  # in an emergency no image may delay the database
+            if self._chosen.starts_application:
+                self._create(self._application)
+            elif places.copied(self._project):
+                self._application.get_images(self._url(), self._operator)
         with tolerated("the pooler will start later"):
             _start_poolers(Cluster.of(cluster.project.whole), self._operator)
 
@@ -86,9 +79,7 @@ class Serving:
             return False
         self._was_tried, self.failure = True, None
         if self._application:
-            starts, is_repeat = self._chosen.starts_application, self._chosen.way is Way.RESUME
-            with self._application.with_images(self._url(), self._operator, starts=starts, is_repeat=is_repeat):
-                self._start(self._application)
+            self._start(self._application)
             with tolerated("the application's password was not examined", HaopError, OSError):
                 self._examine_passwords(cluster, primary.name)
         return True
@@ -118,18 +109,21 @@ class Serving:
             self._fail(error)
 
     def _url(self) -> str | None:
-        """The source's URL for ssh, if that machine answers."""
+        """The other machine's URL for ssh, unless the operator has just said that it is off."""
         own = relation.read(self._project.records)
-        return own.url if own and self._chosen.way in {Way.PLANNED, Way.FENCING} else None
+        return own.url if own and self._chosen.way is not Way.ALONE else None
 
-    def _require_images(self, application: starting.Application) -> None:
-        own = relation.read(self._project.records)
+    def _create(self, application: starting.Application) -> None:
+        own, without = relation.read(self._project.records), "or go on without it: haop promote --no-start-application"
         assert own
-        failures = application.get_images(self._url(), self._operator)
-        if failures and self._chosen.can_wait and self._chosen.starts_application:
+        if failures := application.get_images(self._url(), self._operator):
             message = f"{summary(failures, own)}: {next(iter(failures.values()))}"
-            hint = f"{way_out(failures, own)}; or start the application yourself: haop promote --no-start-application"
-            raise Refused(message, hint=hint)
+            raise Refused(message, hint=f"{way_out(failures, own)}; {without}")
+        try:
+            application.create(self._operator)
+        except HaopError as error:
+            hint = Hint(f"{error.hint or 'correct that'}; {without}", includes=[error.hint])
+            raise HaopError(f"the application cannot start here: {error.message}", hint=hint) from error
 
     def _start(self, application: starting.Application) -> None:
         chosen, operator = self._chosen, self._operator
@@ -138,9 +132,10 @@ class Serving:
         if not chosen.starts_application:
             self.command = application.command()
             operator.announce(f"the database takes writes; start the application now: {self.command}")
+            application.record_stale()
             return
         try:
-            application.start(operator)
+            application.start(self._url(), operator)
         except HaopError as error:
             operator.warn(f"the application did not start: {error.message}", error.hint or application.command())
             self._fail(error)
@@ -183,10 +178,10 @@ def complete(cluster: Cluster, progress: Progress) -> None:
         with tolerated("the application was not started"):
             containers.reconcile(cluster)
             service.start(cluster, progress)
-            application = starting.Application(project, consent.services)
-            with application.with_images(None, progress, starts=True, is_repeat=True):
-                application.start(progress)
+            starting.Application(project, consent.services).start(None, progress)
             starting.consent(project).write(None)
+    elif own and lines_of(project):
+        starting.Application(project, ()).record_stale()
 
 
 def _start_routes(cluster: Cluster, progress: Progress) -> None:

@@ -53,6 +53,7 @@ class CopiedFiles:
     edited_count: int = 0
     emptied: tuple[str, ...] = ()  # places that are empty or missing on the source; their files stay on the follower
     held: tuple[HeldDeletion, ...] = ()
+    cleared: tuple[str, ...] = ()  # places of which the follower has lately deleted most files
     # SQLite files that were written to during each attempt to copy them, with the time of the first attempt.
     busy: Mapping[str, float] = field(default_factory=dict, hash=False)
     set_aside: tuple[str, ...] = ()  # folders of the copy's container with versions that only the follower had

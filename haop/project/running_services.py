@@ -52,7 +52,7 @@ def write_own(records: Path, report: ServicesReport) -> None:
 
 
 def of_source(records: Path) -> ServicesReport | None:
-    """The last report of the source; None if it has sent none, or a promotion has used it."""
+    """The last report of the source; None if it has sent none."""
     return RecordFile(records / _THEIRS, ServicesReport).read_if_intact()
 
 

@@ -205,6 +205,9 @@ def test_a_large_file_that_changes_all_the_time_is_kept_once_a_day(pair, monkeyp
         write(pair.source, {"log": letter * 10 * 2**20})
         pair.complete()
     assert [text[0] for _, text in pair.kept()] == ["a"]
+    write(pair.source, {"log": "begun anew"})
+    pair.complete()
+    assert [text[0] for _, text in pair.kept()] == ["a", "c"]
 
 
 def test_a_file_without_room_does_not_keep_the_others_out(pair):

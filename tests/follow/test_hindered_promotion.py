@@ -9,6 +9,7 @@ from haop.follow import configuration, hand_over, last_changes, promotion, promo
 from haop.follow.hand_over import HandOver
 from haop.follow.promotion_plan import Plan, Way
 from haop.project import CONFIG, ENV, config_file, load, relation, toml_text
+from haop.project.copied_files import CopiedFiles
 from haop.project.relation import Relation, Stage
 from haop.system.progress import NO_PROGRESS
 from tests import support
@@ -31,7 +32,7 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
 
     full, operator = HaopError("not all files were copied"), MagicMock()
     monkeypatch.setattr(hand_over.places, "copied", bool)
-    monkeypatch.setattr(hand_over.containers, "copy_now", Mock(side_effect=[None, full, full]))
+    monkeypatch.setattr(hand_over.containers, "copy_now", Mock(side_effect=[CopiedFiles(term=0, since=0), full, full]))
     monkeypatch.setattr(HandOver, "_require_all_mounts", Mock())
     monkeypatch.setattr(HandOver, "_catch_up", Mock())
     monkeypatch.setattr(HandOver, "_stop_writes", Mock())

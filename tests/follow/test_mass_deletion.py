@@ -86,6 +86,7 @@ def test_a_cache_needs_one_acknowledgement_but_older_files_stay_protected(pair):
     assert held(pair) == (0, 40)
     delete(pair, "second")
     assert held(pair) == (0, 0)
+    assert copied_files.read(pair.folder).cleared == (f"./{UPLOADS}",)
     upload(pair, "restored", 40, age=DAY)
     assert held(pair) == (0, 40)
     delete(pair, "restored")
@@ -97,3 +98,34 @@ def test_a_returning_machine_keeps_what_the_new_source_has_lost(pair):
     delete(pair, "first")
     upload(pair, "new", 1)
     assert held(pair, inherited=history) == held(pair, inherited=history) == (40, 41)
+
+
+def test_the_deletion_of_old_files_does_not_make_a_mount_a_cache(pair):
+    upload(pair, "first", 40, age=60 * DAY)
+    pair.complete()
+    delete(pair, "first")
+    upload(pair, "second", 40)
+    pair.complete()
+    acknowledge(pair)
+    assert held(pair) == (0, 40)
+    delete(pair, "second")
+    assert held(pair) == (40, 40)
+
+
+def test_a_file_that_is_created_anew_in_an_emptied_mount_is_set_aside(pair):
+    delete(pair, "first")
+    for name in ("first-0", "first-1"):
+        write(pair.source / UPLOADS, {f"first/{name}": "anew"})
+        pair.complete()
+    assert pair.kept("set-aside") == [(f"{UPLOADS}/first/first-{n}", "x") for n in (0, 1)]
+
+
+def test_excluded_and_packed_files_do_not_count_as_lost(pair):
+    upload(pair, "thumbnails", 400)
+    write(pair.source / UPLOADS, {f".git/objects/ab/{n:038}": "x" for n in range(100)} | {".git/HEAD": "x"})
+    pair.complete()
+    for number in range(3):
+        (pair.source / UPLOADS / f"first/first-{number}").unlink()
+        if number == 1:
+            delete(pair, ".git/objects")
+        assert pair.complete(exclude=[f"./{UPLOADS}/thumbnails"]).held == ()

@@ -8,7 +8,7 @@ from tempfile import mkdtemp
 
 import pytest
 
-from haop.follow.application import rsync
+from haop.follow.application import databases, rsync
 from tests.follow.folders import MARKS, Folders, before_fetch_of, contents, write
 
 pytestmark = MARKS
@@ -86,7 +86,7 @@ def test_a_checkpoint_between_the_list_and_the_fetch_breaks_nothing(pair, monkey
         assert rows(pair, pair.follower) == 1102
 
 
-@pytest.mark.parametrize(("is_torn", "expected"), [(True, 100), (False, 1100)])
+@pytest.mark.parametrize(("is_torn", "expected"), [(True, 100), (False, 1101)])
 def test_a_copy_that_was_made_during_writes_must_be_intact(pair, monkeypatch, is_torn, expected):
     def during_writes(client, paths, folder, *rest):
         fetch(client, paths, folder, *rest)
@@ -105,7 +105,7 @@ def test_a_copy_that_was_made_during_writes_must_be_intact(pair, monkeypatch, is
     monkeypatch.setattr(rsync.Client, "fetch", during_writes)
     assert [*pair.complete().busy] == [f"./{UPLOADS}/app.db"] * is_torn
     assert rows(pair, pair.follower) == expected
-    assert bool(pair.copy(is_last=True).obstacle) == is_torn
+    assert "still writes" in pair.copy(is_last=True).problem
 
 
 @pytest.mark.parametrize("side", ["exclude", "hidden"])
@@ -126,3 +126,20 @@ def test_files_that_are_only_named_like_journals_are_copied(tmp_path):
         write(pair.source, dict.fromkeys(("travel", "travel-journal", "-wal", "a/-shm", "a-wal", "b", "b-wal"), text))
         assert pair.complete().edited == ()
         assert contents(pair.follower) == contents(pair.source)
+
+
+def test_a_select_on_the_follower_does_not_end_the_copy(pair):
+    with opened(pair.source) as database:
+        insert(database, 100)
+        pair.complete()
+        with opened(pair.follower) as reader:
+            reader.execute("SELECT count(*) FROM notes").fetchall()
+        insert(database, 5000)
+        assert pair.complete().edited == ()
+    assert rows(pair, pair.follower) == 5200
+
+
+def test_a_changed_database_with_a_wal_is_never_taken_for_intact(pair):
+    assert databases.is_intact(pair.source / UPLOADS / "app.db")
+    crash_after_insert(pair.source, 1)
+    assert not databases.is_intact(pair.source / UPLOADS / "app.db")

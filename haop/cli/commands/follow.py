@@ -124,7 +124,7 @@ def promote(
     two cannot reach each other, both can take writes. The application is served first; standby and backups follow.
 
     \b
-    Exit codes: 0 done, 1 failed (repeat it), 2 refused, 3 done, but commits or images may be lost.
+    Exit codes: 0 done, 1 failed (repeat it), 2 refused, 3 done, but commits may be lost, or an image is stale.
 
     \b
     Examples:

@@ -209,8 +209,8 @@ def acknowledge(ctx: typer.Context) -> None:
     """Acknowledge a loss of commits, logical slots or files.
 
     haop status reports them as commits-lost, logical-slot-lost, files-deletion-held and application-stale until you run
-    this. A follower then deletes the files that its source has deleted; no other data change. haop events keeps what
-    was lost, and who acknowledged it.
+    this. If commits or slots were lost, the other two need a second run. A follower then deletes the files that its
+    source has deleted; no other data change. haop events keeps what was lost, and who acknowledged it.
 
     \b
     Examples:
@@ -223,6 +223,7 @@ def acknowledge(ctx: typer.Context) -> None:
     migration.run(project)
     lost = [*map(str, losses.acknowledge(project))]
     lost += [each for feature in features() for each in feature.acknowledge(project)]
+    lost = lost or [each for feature in features() for each in feature.acknowledge_alone(project)]
     show(Result([f"acknowledged the loss of {each}" for each in lost] or ["no loss to acknowledge"]))
 
 

@@ -25,4 +25,5 @@ def acknowledge(project: Project) -> list[str]:
         with tolerated("a later round deletes the files"):
             containers.copy_now(Cluster.of(project), NO_PROGRESS)
     kept = f"the follower keeps them for {KEPT_DAYS} days in {printable(report.container)}:/store/kept"
-    return [f"{each}; {kept}" for each in lost]
+    cache = "if they were young, as in a cache, the next such deletion needs no acknowledgement"
+    return [f"{each}; {kept}; {cache}" for each in lost]

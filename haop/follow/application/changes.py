@@ -25,6 +25,12 @@ class Change:
     present_version: str | None
     present_size: int = 0
     is_database: bool = False  # the change includes the file's journals
+    has_shrunk: bool = False  # to less than half, as when the application has begun the file anew
+
+    @property
+    def quota(self) -> str:
+        """The name under which kept versions count. Ordinary changes must not use up the room for a truncation."""
+        return self.entry.path + "/shrunk" * self.has_shrunk
 
 
 def folders_of(path: str) -> Iterator[str]:

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from haop.follow.application.changes import Change, Fate
 from haop.follow.application.local_files import LocalFiles
 from haop.follow.application.rsync import Entry
+from haop.follow.application.store import Manifest
 
 _ROLLBACK, _WAL, _INDEX = "-journal", "-wal", "-shm"
 _JOURNALS = (_ROLLBACK, _WAL, _INDEX)
@@ -24,7 +24,7 @@ def files_of(database: str) -> list[str]:
     return [database, *(database + suffix for suffix in _JOURNALS)]
 
 
-def grouped(changes: Sequence[Change], local: LocalFiles) -> list[Change]:
+def grouped(changes: Sequence[Change], local: LocalFiles, manifest: Manifest) -> list[Change]:
     """Return the changes, with one fate for each database and its journals."""
     by_path = {each.entry.path: each for each in changes}
     journals: dict[str, list[Change]] = defaultdict(list)
@@ -36,20 +36,23 @@ def grouped(changes: Sequence[Change], local: LocalFiles) -> list[Change]:
     members = {*journals, *(each.entry.path for group in journals.values() for each in group)}
     result = [each for each in changes if each.entry.path not in members]
     for database, group in journals.items():
-        result += _together(database, by_path.get(database), group, local)
+        own = by_path.get(database)
+        # Even a SELECT on this machine moves the source's WAL into the file. That must not end the copy.
+        if own and own.fate is Fate.STAYS and not own.entry.is_deleted and manifest.version(database + _WAL):
+            own = replace(own, fate=Fate.SET_ASIDE)
+        result += _together(database, own, group, local)
     return result
 
 
-def is_intact(database: Path, scratch: Path) -> bool:
-    """Whether SQLite finds no damage in a fetched database. `scratch` is a folder of the same file system."""
-    with TemporaryDirectory(dir=scratch) as folder:  # SQLite writes an index beside the file
-        for suffix in ("", _ROLLBACK, _WAL):
-            if (file := Path(f"{database}{suffix}")).is_file() and not file.is_symlink():
-                Path(folder, f"copy{suffix}").hardlink_to(file)
-        uri = f"{Path(folder, 'copy').as_uri()}?mode=ro"
-        for check in ("integrity_check", "quick_check"):  # the first one needs the application's functions
-            with suppress(sqlite3.Error, UnicodeError), closing(sqlite3.connect(uri, uri=True)) as connection:
-                return bool(connection.execute(f"PRAGMA {check}(1)").fetchone() == ("ok",))
+def is_intact(database: Path) -> bool:
+    """Whether SQLite finds no damage in a database that has changed while it was fetched."""
+    journals = (Path(f"{database}{suffix}") for suffix in (_ROLLBACK, _WAL))
+    if any(each.exists() and each.stat().st_size for each in journals):
+        return False  # a journal of another moment can undo a commit, and pass every check
+    uri = f"{database.as_uri()}?immutable=1"
+    for check in ("integrity_check", "quick_check"):  # the first one needs the application's functions
+        with suppress(sqlite3.Error, UnicodeError), closing(sqlite3.connect(uri, uri=True)) as connection:
+            return bool(connection.execute(f"PRAGMA {check}(1)").fetchone() == ("ok",))
     return False
 
 
@@ -109,4 +112,11 @@ def _together(path: str, database: Change | None, journals: Sequence[Change], lo
     flags = next((each.entry.change for each in members if each.entry.has_other_checksum), ">f.st......")
     entry = Entry(path, flags, sum(each.entry.size for each in members), "")
     present_size = sum(found.st_size for each in files_of(path) if (found := local.status(each)))
-    yield Change(entry, fate, local.version(path), present_size, is_database=True)
+    yield Change(
+        entry,
+        fate,
+        local.version(path),
+        present_size,
+        is_database=True,
+        has_shrunk=bool(database and database.has_shrunk),
+    )

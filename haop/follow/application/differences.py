@@ -49,6 +49,7 @@ class Differences:
     is_emptied: bool = False
     held: int = 0  # files whose deletion waits for the operator
     held_at: float = 0
+    was_cleared: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +69,12 @@ class Comparison:
             return Differences(is_emptied=True)
         entries |= {each.path: each for each in self._by_checksum(suspects.entries()) if each.has_other_checksum}
         changes = self._without_equal(self._decide([*entries.values()], history))
-        changes = mass_deletion.hold_back(databases.grouped(changes, local), found.files, local, manifest, acknowledged)
+        deletions = mass_deletion.Deletions(local, manifest, self.client.options)
+        changes = deletions.hold_back(databases.grouped(changes, local, manifest), found.files, acknowledged)
+        found.was_cleared = deletions.was_cleared
         found.held, found.held_at = sum(each.fate is Fate.HELD for each in changes), manifest.fact(Fact.HELD_AT)
         _sort(changes, found)
-        may_be_empty = manifest.fact(Fact.CLEARED_UNTIL) and not found.held
+        may_be_empty = found.was_cleared and not found.held
         if not (found.files or may_be_empty) and any(each.fate is not Fate.DROPPED for each in changes):
             found.changes, found.has_other_attributes, found.is_emptied = [], False, True
         # The advice for an edit is to delete it, and such a folder may have the database in it.
@@ -161,7 +164,7 @@ def _change(
         fate = Fate.SET_ASIDE
     else:
         fate = _fate_of_unknown(entry, present, first)
-    return Change(entry, fate, version, present.st_size)
+    return Change(entry, fate, version, present.st_size, has_shrunk=entry.size < present.st_size / 2)
 
 
 def _fate_of_unknown(entry: Entry, present: os.stat_result, first: History | None) -> Fate:

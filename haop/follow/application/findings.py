@@ -6,6 +6,7 @@ A note has its advice in the message: with a hint it would change the exit code 
 from collections.abc import Iterator, Sequence
 from shlex import quote
 
+from haop.follow.application.places import KEPT_DAYS
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
@@ -43,8 +44,8 @@ def problems(own: Relation, report: FilesReport) -> Iterator[Finding]:
         yield too_old(own, report)
     elif busy := [path for path, since in state.busy.items() if report.at - since > _LONG_ROUND_SECONDS]:
         hint = Hint(
-            "write a copy beside such a file regularly, with sqlite3's .backup, "
-            "and list the file itself under exclude in [follow]; then: haop up",
+            "write a copy beside such a file regularly, with sqlite3's .backup, for use after a promotion; "
+            "list the file itself under exclude in [follow], delete it on the follower, then: haop up",
             "up",
         )
         yield Finding(code="files-old", severity=Severity.WARNING, message=_busy(busy, follower), hint=hint)
@@ -86,6 +87,12 @@ def notes(own: Relation, report: FilesReport) -> Iterator[Finding]:
             f"if that is intended, delete the files on {follower}, or list the place under exclude in [follow]"
         )
         yield Finding(code="files-emptied", severity=Severity.INFO, message=message)
+    if state.cleared:
+        message = (
+            f"most files of {listed(state.cleared, len(state.cleared))} were deleted; {follower} keeps them for "
+            f"{KEPT_DAYS} days in {printable(report.container)}:/store/kept"
+        )
+        yield Finding(code="files-cleared", severity=Severity.INFO, message=message)
     if state.set_aside:
         container, folder = printable(report.container), printable(state.set_aside[0])
         message = (
@@ -101,13 +108,14 @@ def _edited(state: CopiedFiles, machine: str) -> str:
 
 
 def _emptied(state: CopiedFiles, machine: str) -> str | None:
-    places = listed(state.emptied, len(state.emptied))
+    names = [name for name in state.emptied if name not in {each.place for each in state.held}]
+    places = listed(names, len(names))
     return f"{machine} keeps the files of places that are empty or missing on the source: {places}" if places else None
 
 
 def _held(state: CopiedFiles, machine: str) -> str:
     counts = listed([f"{each.files} of {each.place}" for each in state.held], len(state.held))
-    return f"most files of a mount are gone on the source, and {machine} still has them: {counts}"
+    return f"most files of a volume or folder are gone on the source, and {machine} still has them: {counts}"
 
 
 def _busy(paths: Sequence[str], machine: str) -> str:

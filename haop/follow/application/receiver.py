@@ -97,6 +97,7 @@ class Receiver:
                 "edited": tuple(map(_printable, edited[: copied_files.SHOWN_EDITS])),
                 "edited_count": len(edited),
                 "emptied": tuple(name for name, each in found.items() if each.is_emptied),
+                "cleared": tuple(name for name, each in found.items() if each.was_cleared),
             }
         self._publish(**result)
 

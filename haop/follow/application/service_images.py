@@ -127,7 +127,7 @@ def way_out(stale: Iterable[Needed], own: Relation) -> str:
         if each.names_other_version:
             return (
                 f"the Compose files here name {each.name}, but {own.peer} runs {each.image.name}: "
-                f"deploy the one, or name the other in those files or their .env; then {renew}"
+                f"make the files or their .env name the version that runs; then {renew}"
             )
     return renew
 

@@ -1,6 +1,6 @@
 """The services that a promotion has left with another image than the former source ran."""
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from haop.adoption.hand_over import lines_of
@@ -20,7 +20,7 @@ from haop.project.relation import Relation
 @dataclass(frozen=True, slots=True)
 class _Service:
     image: str
-    fingerprint: str  # any other image that the service gets later is the operator's choice
+    fingerprint: str | None  # any other image that the service gets later is the operator's choice
     is_rebuilt: bool
 
 
@@ -30,46 +30,68 @@ class _Stale:
     services: Mapping[str, _Service]
 
 
-def record(project: Project, needed: Iterable[Needed], rebuilt: Container[Needed]) -> None:
-    """Observe which image each service has, and record the services with a wrong one."""
-    own, docker, found = relation.read(project.records), Containers("", None), {}
-    assert own
+def unsettled(project: Project, needed: Sequence[Needed]) -> list[Needed]:
+    """The images that a promotion may still replace. Its repeat must not undo a later deployment on this machine."""
+    if not (earlier := _read(project)):
+        return [*needed]
+    docker, wrong = Containers("", None), {(each.image, each.fingerprint) for each in earlier.services.values()}
+    present = {each.name: found.fingerprint for each in needed if (found := images.find(docker, each.name))}
+    return [each for each in needed if (each.name, present.get(each.name)) in wrong]
+
+
+def record(project: Project, needed: Sequence[Needed], rebuilt: Container[Needed]) -> None:
+    """Observe which image each service has, and record the services with a wrong one or none."""
+    docker, found = Containers("", None), {}
     for each in needed:
         for service in each.services:
-            present = _fingerprint(project, docker, service, each.name)
-            if present and present != each.image.fingerprint:
+            if (present := _fingerprint(project, docker, service, each.name)) != each.image.fingerprint:
                 found[service] = _Service(each.name, present, each in rebuilt)
-    _file(project).write(_Stale(own.term, found) if found else None)
+    if needed:
+        _write(project, found)
 
 
 def findings(project: Project, own: Relation, docker: Containers) -> Iterator[Finding]:
-    if stale := _remaining(project, own, docker):
+    if stale := _remaining(project, docker):
         names = (name + " (built here from the copied files)" * each.is_rebuilt for name, each in stale.items())
         yield Finding(
             code="application-stale",
             severity=Severity.WARNING,
             message=f"services have another image than {own.peer} ran, and may not fit the data: {', '.join(names)}",
-            hint="deploy the version that ran there on this machine; or, if the application works: haop acknowledge",
+            hint="deploy that version here; or, once its registry or that machine answers: "
+            "haop promote --start-application; or, if the application works: haop acknowledge",
         )
 
 
 def acknowledge(project: Project) -> list[str]:
     """Accept the present images. Returns what was lost."""
-    own = relation.read(project.records) if _file(project).path.exists() else None
-    if not (own and (stale := _remaining(project, own, Containers("", None)))):
+    if not (stale := _remaining(project, Containers("", None))):
         return []
-    lost = f"the image that {own.peer} ran for {', '.join(stale)}"
+    lost = f"the image that the other machine ran for {', '.join(stale)}"
     audit(project, "acknowledge", f"lost: {lost}")
-    _file(project).write(None)
+    _write(project, {})
     return [lost]
 
 
-def _remaining(project: Project, own: Relation, docker: Containers) -> dict[str, _Service]:
-    found = _file(project).read_if_intact()
-    services = sorted(found.services.items()) if found and found.term == own.term else ()
+def _remaining(project: Project, docker: Containers) -> dict[str, _Service]:
+    services = sorted(found.services.items()) if (found := _read(project)) else ()
     return {
-        name: each for name, each in services if _fingerprint(project, docker, name, each.image) == each.fingerprint
+        name: each
+        for name, each in services
+        if each.fingerprint and _fingerprint(project, docker, name, each.image) == each.fingerprint
     }
+
+
+def _read(project: Project) -> _Stale | None:
+    """The record of the promotion that has made this machine the source."""
+    found = _file(project).read_if_intact()
+    own = relation.read(project.records) if found else None
+    return found if found and own and found.term == own.term else None
+
+
+def _write(project: Project, services: Mapping[str, _Service]) -> None:
+    own = relation.read(project.records)
+    assert own
+    _file(project).write(_Stale(own.term, services))
 
 
 def _fingerprint(project: Project, docker: Containers, service: str, name: str) -> str | None:

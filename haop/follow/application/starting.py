@@ -19,10 +19,10 @@ from haop.docker import other_project
 from haop.docker.containers import Containers
 from haop.docker.other_project import Container
 from haop.errors import DeadlineExceeded, HaopError
-from haop.follow.application import places, stale_services, stopping
+from haop.follow.application import places, stale_services
 from haop.follow.application.service_images import Needed, ServiceImages
 from haop.model.hint import Hint
-from haop.project import Project, running_services
+from haop.project import Project
 from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -79,38 +79,22 @@ class Application:
         return [name for name in self._ran if name not in self._wanted()]
 
     def get_images(self, url: str | None, progress: Progress) -> dict[Needed, str]:
-        """Get the images that the source ran. Returns the failures, with reasons."""
+        """Before the promotion: get the images that the source runs. Returns the failures, with reasons."""
         return self._images.renew(self._images.stale(self._images.to_start()), url, progress)
 
-    @contextmanager
-    def with_images(self, url: str | None, progress: Progress, *, starts: bool, is_repeat: bool) -> Iterator[None]:
-        """After the promotion: get the source's images if possible, and after the block record each stale service."""
-        needed, rebuilt = self._images.to_start(), []
-        with tolerated("the application's images were not renewed", HaopError, OSError):
-            # What the operator has started since the promotion may be a newer version.
-            renews = starts and not (is_repeat and stopping.running_services(self._project))
-            for image, why in self.get_images(url, progress).items() if renews else ():
-                _LOG.warning("the image that the source ran for %s is not here: %s", ", ".join(image.services), why)
-                if image.builder and places.copied(self._project):  # the copied files are newer than the old image
-                    with tolerated(f"{image.builder} was not built"), progress.step(f"build {image.builder}"):
-                        application.build(self._lines.project, image.builder)
-                        rebuilt.append(image)
-        try:
-            yield
-        finally:
-            with tolerated("the application's images were not examined", HaopError, OSError):
-                if needed:
-                    stale_services.record(self._project, needed, rebuilt)
-                if not starts or stopping.running_services(self._project):  # else the repeat needs the report
-                    running_services.forget_source(self._project.records)
+    def record_stale(self) -> None:
+        """After a promotion that does not start the application: record the services with a stale image."""
+        with tolerated("the application's images were not examined", HaopError, OSError):
+            stale_services.record(self._project, stale_services.unsettled(self._project, self._images.to_start()), ())
 
     def create(self, progress: Progress) -> None:
         with progress.step("get the application's images; create its containers"):
             if services := self._wanted():
                 application.create(self._lines.project, *services, keeps_images=bool(self._images.to_start()))
 
-    def start(self, progress: Progress) -> None:
-        with progress.step("start the application"):
+    def start(self, url: str | None, progress: Progress) -> None:
+        """Start the services with the source's images, which may come through ssh from `url`."""
+        with self._with_images(url, progress), progress.step("start the application"):
             if services := self._wanted():
                 with other_project.opened(self._lines.project.name) as docker:
                     for each in docker.containers():
@@ -136,6 +120,24 @@ class Application:
                 wait_until(is_checked, deadline=_HEALTH_SECONDS, pause=0.5, waiting_for="its health checks")
             if found := [*problems(observe(), self._ran)]:
                 raise HaopError("; ".join(found), hint="see why, in its folder: docker compose logs")
+
+    @contextmanager
+    def _with_images(self, url: str | None, progress: Progress) -> Iterator[None]:
+        """After the promotion: get the source's images if possible, and after the block record each stale service."""
+        needed, rebuilt = [], []
+        with tolerated("the application's images were not renewed", HaopError, OSError):
+            needed = stale_services.unsettled(self._project, self._images.to_start())
+            for image, why in self._images.renew(self._images.stale(needed), url, progress).items():
+                _LOG.warning("the image that the source ran for %s is not here: %s", ", ".join(image.services), why)
+                if image.builder and places.copied(self._project):  # the copied files are newer than the old image
+                    with tolerated(f"{image.builder} was not built"), progress.step(f"build {image.builder}"):
+                        application.build(self._lines.project, image.builder)
+                        rebuilt.append(image)
+        try:
+            yield
+        finally:
+            with tolerated("the application's images were not examined", HaopError, OSError):
+                stale_services.record(self._project, needed, rebuilt)
 
     def _known(self) -> list[str]:
         if not self._ran:

@@ -36,8 +36,10 @@ class Fact(StrEnum):
 
     PEAK_FILES = auto()
     PEAK_AT = auto()
+    FILTERS = auto()  # a checksum of the exclusions with which the peak was counted
     HELD_AT = auto()  # when the present hold began; an acknowledgement names this time
-    CLEARED_UNTIL = auto()  # the time of the newest file whose deletion was acknowledged
+    CLEARED_AT = auto()  # the last mass deletion that was carried out
+    CACHE_SINCE = auto()  # the time of the newest file whose deletion was acknowledged; 0: the mount is no cache
     COMPARED_UNTIL = auto()  # older files need no checksum
 
 

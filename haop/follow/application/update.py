@@ -23,7 +23,7 @@ from haop.system.waiting import meanwhile
 
 # An edit is noticed between batches, so each should take only seconds.
 _BATCH_BYTES, _BATCH_FILES = 2**26, 5000
-_DATABASE_ATTEMPTS, _SPARSE_ATTEMPTS = 3, 3
+_DATABASE_ATTEMPTS, _SPARSE_ATTEMPTS = 4, 3
 
 
 class Update:
@@ -39,6 +39,7 @@ class Update:
             Fate.SET_ASIDE: store.new_folder(SET_ASIDE, place.location),
         }
         self._fetched_bytes = self._wanted_bytes = 0
+        self._is_last = False
         self.found: Differences | None = None
         self.busy: list[str] = []  # SQLite files of which no intact copy could be made; the earlier copies stay
         self.hidden: tuple[str, ...] = ()  # by either machine; empty if the source leaves out the whole place
@@ -51,7 +52,7 @@ class Update:
 
     def run(self, daemon: str, served: Served, *, is_last: bool) -> None:
         """Raises `HaopError` or `OSError` if the place is not complete. `is_last`: a promotion follows."""
-        name = self._place.name
+        name, self._is_last = self._place.name, is_last
         if name not in served.modules:
             raise HaopError("the source does not have this place")
         if not (module := served.modules[name]):
@@ -78,7 +79,7 @@ class Update:
             if client.failures:
                 raise HaopError(client.failures[0])
             if self.busy and is_last:
-                raise HaopError(f"a program still writes to the SQLite file {self.busy[0]}")
+                raise HaopError(f"a program still writes to the SQLite file {self.busy[0]}; it must stop first")
             suspects.record_success()
             manifest.complete()
 
@@ -159,8 +160,8 @@ class Update:
         for batch in _batches(arriving.values()):
             self._fetch([each for each in batch if not each.is_database], client, manifest)
             busy = [each for each in batch if each.is_database]
-            for _ in range(_DATABASE_ATTEMPTS):
-                busy = busy and self._fetch_databases(busy, client, manifest)
+            for attempt in range(_DATABASE_ATTEMPTS):
+                busy = busy and self._fetch_databases(busy, client, manifest, exact=self._is_last or not attempt)
             self.busy += [each.entry.path for each in busy]
             self._fetched_bytes += sum(each.entry.size for each in batch if not each.entry.is_folder)
         self._delete(deleted, manifest)
@@ -176,15 +177,17 @@ class Update:
         finally:
             self._finish(manifest)
 
-    def _fetch_databases(self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest) -> list[Change]:
-        """Replace each database whose copy is intact, and return the others."""
+    def _fetch_databases(
+        self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest, *, exact: bool
+    ) -> list[Change]:
+        """Replace each database whose copy is intact, and return the others. `exact` rules out one that has changed."""
         paths = [path for each in batch for path in _files_of(each)]
         with self._staged(paths, client, manifest, f"--link-dest={self._local.folder}", *_forcing(batch)) as staged:
             fetched = {each.entry.path: each for each in batch if each.entry.path in staged}
             # While a database file does not change, its journals of any moment fit.
             intact = {each.path for each in client.compare_files(fetched, self._staging) if each.has_same_content}
             with meanwhile(lambda: self._note("checking SQLite files"), repeat(BEAT_SECONDS), name="check"):
-                intact |= {path for path in fetched.keys() - intact if databases.is_intact(staged[path], self._partial)}
+                intact |= {path for path in fetched.keys() - intact if not exact and databases.is_intact(staged[path])}
             for each in self._prepare([each for path, each in fetched.items() if path in intact], manifest):
                 databases.install(each.entry.path, staged, self._local)
         return [each for path, each in fetched.items() if path not in intact]
@@ -208,7 +211,7 @@ class Update:
         """Keep the versions that will be replaced. Returns the changes of files that were not edited meanwhile."""
         unedited = [each for each in batch if self._local.version(each.entry.path) in {each.present_version, None}]
         self._keep(unedited)
-        manifest.count_versions((each.entry.path, each.present_size) for each in unedited if each.fate is Fate.KEPT)
+        manifest.count_versions((each.quota, each.present_size) for each in unedited if each.fate is Fate.KEPT)
         manifest.expect(path for each in unedited for path in _files_of(each))
         return unedited
 
@@ -264,7 +267,7 @@ def _affordable(
     chosen, refused = [], {}
     for change in sorted(changes, key=lambda each: each.entry.size + each.present_size):
         entry, fate = change.entry, change.fate
-        if fate is Fate.KEPT and not entry.is_deleted and manifest.has_enough_versions(entry.path):
+        if fate is Fate.KEPT and not entry.is_deleted and manifest.has_enough_versions(change.quota):
             fate = Fate.DROPPED
         holes = local.holes(entry.path) if change.present_size else 0
         arriving = None if entry.is_deleted or entry.has_same_content else max(0, entry.size - holes)
