@@ -75,3 +75,8 @@ def test_former_event_names_setting_renames_events(folder, haop):
         ("end", "failed"),
     ]
     assert {action for action, _ in FORMER_EVENTS} <= golden.read("events")
+
+
+def test_each_release_rebuilds_the_image_with_rsync():
+    dockerfile = (CHECKOUT / "compose/monitoring/Dockerfile").read_text()
+    assert f"ENV BUILT_FOR_HAOP={__version__.partition('.dev')[0]}\n" in dockerfile.partition("apt-get")[0]
