@@ -118,7 +118,7 @@ class Serving:
         assert own
         if failures := application.get_images(self._url(), self._operator):
             message = f"{summary(failures, own)}: {next(iter(failures.values()))}"
-            raise Refused(message, hint=f"{way_out(failures, own)}; {without}")
+            raise Refused(message, hint=way_out(failures, own) + f"; {without}")
         try:
             application.create(self._operator)
         except HaopError as error:

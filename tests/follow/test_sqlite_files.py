@@ -8,7 +8,7 @@ from tempfile import mkdtemp
 
 import pytest
 
-from haop.follow.application import databases, rsync
+from haop.follow.application import rsync
 from tests.follow.folders import MARKS, Folders, before_fetch_of, contents, write
 
 pytestmark = MARKS
@@ -86,7 +86,7 @@ def test_a_checkpoint_between_the_list_and_the_fetch_breaks_nothing(pair, monkey
         assert rows(pair, pair.follower) == 1102
 
 
-@pytest.mark.parametrize(("is_torn", "expected"), [(True, 100), (False, 1101)])
+@pytest.mark.parametrize(("is_torn", "expected"), [(True, 100), (False, 1103)])
 def test_a_copy_that_was_made_during_writes_must_be_intact(pair, monkeypatch, is_torn, expected):
     def during_writes(client, paths, folder, *rest):
         fetch(client, paths, folder, *rest)
@@ -103,7 +103,7 @@ def test_a_copy_that_was_made_during_writes_must_be_intact(pair, monkeypatch, is
         insert(database, 1000)
     fetch = rsync.Client.fetch
     monkeypatch.setattr(rsync.Client, "fetch", during_writes)
-    assert [*pair.complete().busy] == [f"./{UPLOADS}/app.db"] * is_torn
+    assert [*pair.complete().busy] == [f"./{UPLOADS}/app.db"]
     assert rows(pair, pair.follower) == expected
     assert "still writes" in pair.copy(is_last=True).problem
 
@@ -139,7 +139,20 @@ def test_a_select_on_the_follower_does_not_end_the_copy(pair):
     assert rows(pair, pair.follower) == 5200
 
 
-def test_a_changed_database_with_a_wal_is_never_taken_for_intact(pair):
-    assert databases.is_intact(pair.source / UPLOADS / "app.db")
+def test_a_database_that_changed_during_the_transfer_gets_no_wal(pair, monkeypatch):
     crash_after_insert(pair.source, 1)
-    assert not databases.is_intact(pair.source / UPLOADS / "app.db")
+    monkeypatch.setattr(rsync.Client, "compare_files", lambda *_: [])
+    pair.complete()
+    assert rows(pair, pair.follower) == 100
+
+
+def test_a_torn_first_copy_is_replaced_in_the_same_round(pair, monkeypatch):
+    def torn(client, paths, folder, *rest):
+        fetch(client, paths, folder, *rest)
+        if "app.db" in paths and folder == pair.follower / UPLOADS:
+            os.truncate(folder / "app.db", 8192)
+
+    fetch = rsync.Client.fetch
+    monkeypatch.setattr(rsync.Client, "fetch", torn)
+    pair.complete()
+    assert rows(pair, pair.follower) == 100

@@ -103,7 +103,7 @@ def _not_copied(names: Sequence[str], remedy: str) -> Finding:
         code="files-not-copied",
         severity=Severity.WARNING,
         message=f"the application mounts what the follower does not copy: {', '.join(names)}",
-        hint=Hint(f"{remedy}; or add it to exclude under [follow], then: haop up", "up"),
+        hint=Hint(f"{remedy}; or add it to exclude under [follow], then: haop up", "up", includes=[remedy]),
     )
 
 

@@ -17,6 +17,7 @@ from haop.follow.application.store import Manifest
 _ROLLBACK, _WAL, _INDEX = "-journal", "-wal", "-shm"
 _JOURNALS = (_ROLLBACK, _WAL, _INDEX)
 _HEADER = b"SQLite format 3\0"
+_LEAST_PAGE = 512
 
 
 def files_of(database: str) -> list[str]:
@@ -44,11 +45,15 @@ def grouped(changes: Sequence[Change], local: LocalFiles, manifest: Manifest) ->
     return result
 
 
+def among_new(changes: Sequence[Change], local: LocalFiles) -> list[Change]:
+    """The databases that have just arrived as plain files, as changes again. Only their content could tell."""
+    new = (each for each in changes if not (each.present_size or each.is_database or each.entry.size % _LEAST_PAGE))
+    found = (each.entry for each in new if _has_header(each.entry.path, local))
+    return [Change(entry, Fate.DROPPED, local.version(entry.path), is_database=True) for entry in found]
+
+
 def is_intact(database: Path) -> bool:
-    """Whether SQLite finds no damage in a database that has changed while it was fetched."""
-    journals = (Path(f"{database}{suffix}") for suffix in (_ROLLBACK, _WAL))
-    if any(each.exists() and each.stat().st_size for each in journals):
-        return False  # a journal of another moment can undo a commit, and pass every check
+    """Whether SQLite finds no damage in a database file without its journals."""
     uri = f"{database.as_uri()}?immutable=1"
     for check in ("integrity_check", "quick_check"):  # the first one needs the application's functions
         with suppress(sqlite3.Error, UnicodeError), closing(sqlite3.connect(uri, uri=True)) as connection:

@@ -119,7 +119,7 @@ def _held(state: CopiedFiles, machine: str) -> str:
 
 
 def _busy(paths: Sequence[str], machine: str) -> str:
-    return f"{machine} has no current copy of SQLite files that change too fast: {listed(paths, len(paths))}"
+    return f"{machine} has no exact copy of SQLite files that change too fast: {listed(paths, len(paths))}"
 
 
 def _way_out(own: Relation, report: FilesReport) -> str:

@@ -23,7 +23,7 @@ from haop.system.waiting import meanwhile
 
 # An edit is noticed between batches, so each should take only seconds.
 _BATCH_BYTES, _BATCH_FILES = 2**26, 5000
-_DATABASE_ATTEMPTS, _SPARSE_ATTEMPTS = 4, 3
+_DATABASE_ATTEMPTS, _SPARSE_ATTEMPTS = 3, 3
 
 
 class Update:
@@ -39,9 +39,8 @@ class Update:
             Fate.SET_ASIDE: store.new_folder(SET_ASIDE, place.location),
         }
         self._fetched_bytes = self._wanted_bytes = 0
-        self._is_last = False
         self.found: Differences | None = None
-        self.busy: list[str] = []  # SQLite files of which no intact copy could be made; the earlier copies stay
+        self.busy: list[str] = []  # SQLite files of which no exact copy could be made
         self.hidden: tuple[str, ...] = ()  # by either machine; empty if the source leaves out the whole place
 
     def recover(self) -> None:
@@ -52,7 +51,7 @@ class Update:
 
     def run(self, daemon: str, served: Served, *, is_last: bool) -> None:
         """Raises `HaopError` or `OSError` if the place is not complete. `is_last`: a promotion follows."""
-        name, self._is_last = self._place.name, is_last
+        name = self._place.name
         if name not in served.modules:
             raise HaopError("the source does not have this place")
         if not (module := served.modules[name]):
@@ -159,10 +158,7 @@ class Update:
         self._delete(in_the_way, manifest)
         for batch in _batches(arriving.values()):
             self._fetch([each for each in batch if not each.is_database], client, manifest)
-            busy = [each for each in batch if each.is_database]
-            for attempt in range(_DATABASE_ATTEMPTS):
-                busy = busy and self._fetch_databases(busy, client, manifest, exact=self._is_last or not attempt)
-            self.busy += [each.entry.path for each in busy]
+            self._replace_databases(batch, client, manifest)
             self._fetched_bytes += sum(each.entry.size for each in batch if not each.entry.is_folder)
         self._delete(deleted, manifest)
 
@@ -177,6 +173,19 @@ class Update:
         finally:
             self._finish(manifest)
 
+    def _replace_databases(self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
+        """An undamaged copy of a changing file is better than none, but may have half a transaction: it is reported."""
+        new = databases.among_new(batch, self._local)
+        due = [each for each in batch if each.is_database] + new
+        for _ in range(_DATABASE_ATTEMPTS):
+            due = due and self._fetch_databases(due, client, manifest, exact=True)
+        self.busy += [each.entry.path for each in due]
+        due = due and self._fetch_databases(due, client, manifest, exact=False)
+        unverified = (each for each in due if each in new)
+        self._delete(
+            [each for each in unverified if not databases.is_intact(self._local.folder / each.entry.path)], manifest
+        )
+
     def _fetch_databases(
         self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest, *, exact: bool
     ) -> list[Change]:
@@ -185,11 +194,15 @@ class Update:
         with self._staged(paths, client, manifest, f"--link-dest={self._local.folder}", *_forcing(batch)) as staged:
             fetched = {each.entry.path: each for each in batch if each.entry.path in staged}
             # While a database file does not change, its journals of any moment fit.
-            intact = {each.path for each in client.compare_files(fetched, self._staging) if each.has_same_content}
+            unchanged = {each.path for each in client.compare_files(fetched, self._staging) if each.has_same_content}
             with meanwhile(lambda: self._note("checking SQLite files"), repeat(BEAT_SECONDS), name="check"):
-                intact |= {path for path in fetched.keys() - intact if not exact and databases.is_intact(staged[path])}
+                intact = {
+                    path for path in fetched if path in unchanged or (not exact and databases.is_intact(staged[path]))
+                }
             for each in self._prepare([each for path, each in fetched.items() if path in intact], manifest):
-                databases.install(each.entry.path, staged, self._local)
+                # A journal of another moment could undo a commit, and pass every check.
+                path = each.entry.path
+                databases.install(path, staged if path in unchanged else {path: staged[path]}, self._local)
         return [each for path, each in fetched.items() if path not in intact]
 
     @contextmanager
