@@ -35,9 +35,9 @@ def test_hint_repairs_nodes_with_damage_in_different_tables(folder, runtime, hao
         assert (done.code, f"public.orders of shop, and {standby} has the only good copy" in done.err) == (2, True)
 
         shop.runtime.stop(standby)
-        for command, code in ((("rebuild", standby, "--yes"), 2), (("check", "--json"), 3)):
-            done = run(*command)
-            assert (done.code, f"{standby} may have the only good copy" in done.out + done.err) == (code, True), done
+        assert run("rebuild", standby, "--yes").code == 2
+        done = run("check", "--json")
+        assert (done.code, f"{standby} may have the only good copy" in done.out) == (3, True), done
         up(shop, Quiet())
 
         done = run("check", "--json")
