@@ -1,4 +1,5 @@
 # --- The names of databases, schemas and tables. WAL has only their numbers; see haop/backup/changes/names.py.
+# The lists also have shared_preload_libraries, which a recovery needs.
 #
 #   names/TIME.gz   a whole list, and the differences of later lists of that day and timeline
 #   names/list      the last list
@@ -12,11 +13,17 @@ names() {  # record; or print, and a time as in a backup's ID
     record_names || recorded=
     if [ "$1" = record ] || [ ! -d "$lists" ]; then return; fi
     if [ "$recorded" ]; then echo recorded; fi
-    find "$lists" -name '*Z.gz' | sort | grep -vxF -e "$(names_before "$2")" | while read -r file; do
-        if gzip -t "$file" 2>/dev/null; then gzip -dc "$file"; fi
-    done
+    names_since "$2"
     awk 'NF == 5 { print "checked", $2, $3, $4 }' "$lists/state" 2>/dev/null || true
 }
+
+names_since() {  # a time: prints the lists that later WAL needs
+    find "$lists" -name '*Z.gz' 2>/dev/null | sort | grep -vxF -e "$(names_before "$1")" | while read -r file; do
+        if gzip -t "$file" 2>/dev/null; then gzip -dc "$file"; fi
+    done
+}
+
+recorded_libraries() { names_since "$1" | sed -n 's/^+ libraries 0 0 //p'; }  # a time
 
 names_before() {  # a time: prints the files that no later WAL needs
     find "$lists" -name '*Z.gz' 2>/dev/null | sort -r | awk -F / -v time="$1" '$NF < time && ++count > 2'
@@ -88,7 +95,8 @@ ask_names() {
     PGOPTIONS="$PGOPTIONS -c statement_timeout=10s -c lock_timeout=1s -c jit=off"
     psql_runner='timeout 15'  # a frozen backend ignores its timeouts, and must not hold up a backup
     server=$(conninfo read-write "$HAOP_MONITOR_USER")
-    databases=$(maintenance_psql "$server" -F ' ' -v ON_ERROR_STOP=1 -c "$position_sql" -c "$databases_sql" -c "$position_sql") || return 1
+    databases=$(maintenance_psql "$server" -F ' ' -v ON_ERROR_STOP=1 -c "$position_sql" -c "$databases_sql" \
+        -c "$libraries_sql" -c "$position_sql") || return 1
     printf '%s\n' "$databases" | cut -d ' ' -f 1-8 || return 1  # with a full disk, tend comes here every ten seconds
     printf '%s\n' "$databases" | awk '$8 == "open" { print $9 }' | while read -r octal; do
         name=$(printf '%b.' "$octal")
@@ -99,6 +107,8 @@ ask_names() {
 
 position_sql="SELECT 'at', system_identifier, ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::int, lsn
     FROM pg_control_system(), pg_current_wal_insert_lsn() AS lsn"
+
+libraries_sql="SELECT 'libraries', 0, 0, replace(setting, ' ', '') FROM pg_settings WHERE name = 'shared_preload_libraries' AND setting <> ''"
 
 # A session in a template would delay CREATE DATABASE. A login trigger would run the application's code as the monitoring
 # role, which may not turn it off. The last two connections of a CONNECTION LIMIT are left to the application.

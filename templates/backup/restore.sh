@@ -188,6 +188,7 @@ shrink_copy() {
 # The server reads no configuration file: the current settings may not fit the data, and the backup's may name missing
 # files. The control file has the settings that recovery needs. fsync is off: `finish` flushes a copy that is kept.
 replay() {
+    libraries=$(named_libraries)
     sed '/^primary_/d; /^synchronous_standby_names/d; /^recovery_/d; /^restore_command/d; /^haop[.]/d; /^include/d' \
         "$folder/postgresql.auto.conf" >"$private/auto.conf"
     rm -f "$folder/standby.signal" "$folder/postgresql.auto.conf"
@@ -201,11 +202,12 @@ replay() {
     if [ "$(uname)" = Linux ]; then
         printf '%s\n' 'recovery_init_sync_method = syncfs' 'dynamic_shared_memory_type = mmap' >>"$private/conf"
     fi
+    keep_loadable_libraries
     # shellcheck disable=SC2016 # the shell of restore_command expands it
     HAOP_SCRIPT=$0 "${bin}postgres" -D "$folder" -c "config_file=$private/conf" -c "hba_file=$private/hba" -c ident_file=/dev/null \
         -c listen_addresses= -c "unix_socket_directories=$private" -c hot_standby=off -c fsync=off \
         -c 'restore_command=sh "$HAOP_SCRIPT" fetch "%f" "%p"' -c "recovery_target_timeline=$line" \
-        -c "recovery_target_lsn=$stop" -c "recovery_target_action=$afterwards" \
+        -c "recovery_target_lsn=$stop" -c "recovery_target_action=$afterwards" -c "shared_preload_libraries=$libraries" \
         -c max_worker_processes=0 -c max_logical_replication_workers=0 -c autovacuum=off >"$private/log" 2>&1 5>&- 7<&- &
     server=$!
     until "${bin}pg_isready" -q -h "$private"; do
@@ -214,10 +216,39 @@ replay() {
             wait "$server" || status=$?
             server=
             if [ "$purpose" = standby ] && [ "$status" -eq 0 ]; then return; fi
-            refuse "the recovery failed: $(sed -nE '/the database system is/d; s/.*(FATAL|PANIC): *//p' "$private/log" | tail -n 1)"
+            refuse "the recovery failed: $(sed -nE '/the database system is/d; s/.*(FATAL|PANIC): *//p' "$private/log" | tail -n 1)${unloadable:+; these libraries cannot be loaded:$unloadable}"
         fi
         sleep 0.02
     done
+}
+
+# Prints the libraries that the cluster may have preloaded since the backup, with commas: WAL records, indexes and tables
+# can need them. Their background workers do not start. Those that only watch or restrict sessions are left out: they would
+# record or refuse this script's statements, such as the one that sets a password.
+named_libraries() {
+    {
+        recorded_libraries "$id"
+        awk 'tolower($0) ~ /^[ \t]*shared_preload_libraries[ \t=]/ { sub(/^[ \t]*[A-Za-z_]*[ \t=]*/, ""); sub(/#.*/, ""); print }' \
+            "$folder"/*.conf "${0%/*}/postgresql.conf" 2>/dev/null || true
+    } | tr -d "'\" \t\r" | tr , '\n' | awk '
+        { sub(/^[$]libdir\//, ""); sub(/[.]so$/, "") }
+        /^(auto_explain|credcheck|passwordcheck|pg_stat_(kcache|monitor|statements)|pgaudit|safeupdate)$/ { next }
+        NF && !seen[$0]++ { printf "%s%s", count++ ? "," : "", $0 }'
+}
+
+# The image may have lost a library that these data do not need.
+keep_loadable_libraries() {  # changes libraries, and sets unloadable
+    unloadable=
+    if [ -z "$libraries" ] || can_preload "$libraries"; then return; fi
+    named=$libraries libraries=''
+    for library in $(printf '%s' "$named" | tr , ' '); do
+        more=${libraries:+$libraries,}$library
+        if can_preload "$more"; then libraries=$more; else unloadable="$unloadable $library"; fi
+    done
+}
+
+can_preload() {  # libraries; PostgreSQL loads them to compute this setting
+    "${bin}postgres" -C shared_memory_size -D "$folder" -c "config_file=$private/conf" -c "shared_preload_libraries=$1" >/dev/null 2>&1
 }
 
 finish() {  # the note for the history file
