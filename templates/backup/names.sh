@@ -133,7 +133,7 @@ relations_sql="WITH here AS (
             encode(convert_to(relname, encoding), 'hex'), relkind, relnamespace,
             coalesce(nullif(relfilenode, 0), pg_relation_filenode(oid), 0), coalesce(inhparent, 0),
             CASE WHEN relkind = 'r' AND size BETWEEN 1 AND 1024 THEN greatest(16, 2 ^ ceil(log(2, size::numeric)))::int ELSE 0 END)
-        FROM here, pg_class AS c LEFT JOIN pg_inherits ON inhrelid = oid AND relispartition,
+        FROM here, pg_class AS c LEFT JOIN pg_inherits ON inhrelid = oid AND inhseqno = 1,
             LATERAL (SELECT CASE WHEN reltuples < 0 THEN pg_stat_get_live_tuples(oid) ELSE reltuples END AS size) AS estimate
         WHERE relpersistence <> 't' AND (oid >= 16384 OR coalesce(nullif(relfilenode, 0), pg_relation_filenode(oid)) <> oid)
     UNION ALL

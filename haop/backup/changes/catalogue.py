@@ -110,6 +110,9 @@ class DatabaseCatalogue:
             return self._kinds[oid] in {"r", "p"}
         return self.relations[oid].is_table if oid in self.relations else None
 
+    def is_partitioned(self, oid: int) -> bool:
+        return self._kinds.get(oid) == "p"
+
     def relation_of(self, file: int) -> Row:
         """The first file of a relation has its OID as filenode."""
         return self.files.get(file) or Row(None if self.is_table(file) is None else file)
@@ -161,7 +164,7 @@ class DatabaseCatalogue:
         return next((entry for at, entry in self._around(catalogue, oid, position) if at <= position), None)
 
     def ancestry(self, oid: int, position: int) -> list[int]:
-        """A table, and the partitioned tables above it."""
+        """A table, and the tables above it: partitioned tables, parents, or its hypertable."""
         found: list[int] = []
         while oid and oid not in found:
             found.append(oid)

@@ -4,11 +4,12 @@ import heapq
 import math
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import cache
 from typing import NamedTuple
 
+from haop.backup.changes import timescale
 from haop.backup.changes.model import FEW_ROWS, MANY_ROWS, Change, Kind, Query, TableName
 from haop.backup.changes.names import SHARED, Catalogue, Entry
 from haop.backup.changes.own import is_own
@@ -54,12 +55,25 @@ class Classifier:
                 continue
             if (dropped := effects.dropped_database) and (subject := self._dropped_database(dropped, position)):
                 yield _change(place, effects.time, Kind.DROPPED_DATABASE, subject)
-            for kind, oids in self._tables(database).of(effects):
-                for oid in sorted(oids):
-                    selected = self._selected_ancestry(database, oid, position)
-                    is_topmost = selected and not any(each in oids for each in selected[1:])
-                    if is_topmost and (subject := self._subject(database, oid, position)):
-                        yield _change(place, effects.time, kind, subject)
+            changed = dict(self._tables(database).of(effects))
+            for kind, oid in dict.fromkeys(self._topmost(database, changed, position)):
+                if subject := self._subject(database, oid, position):
+                    yield _change(place, effects.time, kind, subject)
+
+    def _topmost(
+        self, database: int, changed: Mapping[Kind, Collection[int]], position: int
+    ) -> Iterator[tuple[Kind, int]]:
+        """The changes of one commit that no change of a table above explains."""
+        for kind, oids in changed.items():
+            for oid in sorted(oids):
+                selected = self._selected_ancestry(database, oid, position)
+                name, above = _table_name(self._catalogues[database].named, oid, position), selected[1:]
+                if not selected or any(each in oids for each in above) or (name and timescale.is_compressed(name)):
+                    continue
+                if not (kind is Kind.DROPPED and above and name and timescale.is_chunk(name)):
+                    yield kind, oid
+                elif above[0] not in changed[Kind.TRUNCATED]:
+                    yield Kind.DROPPED_CHUNKS, above[0]
 
     def _dropped_database(self, database: int, position: int) -> _Subject | None:
         """A query for a table also gets the drop of its database."""
@@ -69,7 +83,7 @@ class Classifier:
         return self._subject(database, UNKNOWN, position)
 
     def _rows(self) -> Iterator[Change]:
-        owners: dict[bytes, tuple[int, _Subject | None]] = {}  # by file, until the next turn
+        owners: dict[bytes, tuple[int, _Subject | None, int]] = {}  # by file, until the next turn
         next_turn = 0.0
         self._reading.rows.seek(0)
         for line in self._reading.rows:
@@ -80,36 +94,44 @@ class Classifier:
                 at = bisect_right(self._turns, lsn.position)
                 next_turn = self._turns[at] if at < len(self._turns) else math.inf
             sums: dict[tuple[_Subject, bytes], int] = defaultdict(int)
+            large: set[tuple[_Subject, bytes]] = set()
             for each in sorted(counts):
                 file, kind, rows = each.rsplit(b"/", 2)
                 if file not in owners:
                     database, number = map(int, file.split(b"/"))
                     owners[file] = self._owner(database, number, lsn.position)
-                oid, subject = owners[file]
+                oid, subject, least = owners[file]
                 if subject and self._tables(subject.database_oid).outlives(oid, lsn.position):
                     sums[subject, kind] += int(rows)
+                    if int(rows) >= least or sums[subject, kind] >= subject.least_rows:
+                        large.add((subject, kind))
             # A key may have cascaded from a few rows, without which the many cannot be put back.
-            is_whole = not self._query.tables and any(total >= each.least_rows for (each, _), total in sums.items())
+            is_whole = not self._query.tables and bool(large)
             for (subject, kind), total in sums.items():
-                if total >= subject.least_rows or (is_whole and subject.oid):
+                if (subject, kind) in large or (is_whole and subject.oid):
                     moment = datetime.fromisoformat(time.decode())
                     if place := self._locate(lsn, moment):
                         yield _change(place, moment, _KINDS[kind], subject, total)
 
-    def _owner(self, database: int, file: int, position: int) -> tuple[int, _Subject | None]:
-        """The table of a file, and the table that its rows are counted for."""
+    def _owner(self, database: int, file: int, position: int) -> tuple[int, _Subject | None, int]:
+        """The table of a file, the table that its rows are counted for, and how many are many for that file."""
         self._tables(database)  # its drops identify tables
         catalogue = self._catalogues[database]
         row = catalogue.relation_of(file)
         oid = row.oid or UNKNOWN
         is_table = catalogue.is_table(oid) if oid else row.is_table
-        if database == SHARED or is_table is False:
-            return oid, None
-        selected = self._selected_ancestry(database, oid, position)
-        return oid, self._subject(database, selected[-1], position, file) if selected else None
+        if (
+            database == SHARED
+            or is_table is False
+            or not (selected := self._selected_ancestry(database, oid, position))
+        ):
+            return oid, None, MANY_ROWS
+        # The size of a parent or a hypertable says nothing about its children, so half of one child counts as many.
+        least = MANY_ROWS if catalogue.is_partitioned(selected[-1]) else self._least_rows(database, oid, position)
+        return oid, self._subject(database, selected[-1], position, file), least
 
     def _selected_ancestry(self, database: int, oid: int, position: int) -> Sequence[int]:
-        """A table and the partitioned tables above it, up to the topmost that the query asks for."""
+        """A table and the tables above it, up to the topmost that the query asks for."""
         catalogue = self._catalogues[database]
         ancestry = catalogue.ancestry(oid, position) or [UNKNOWN]
         if self._query.tables and (Catalogue.CLASS, oid) in catalogue.entries:
@@ -128,7 +150,7 @@ class Classifier:
         return any(_table_name(catalogue.named, oid, position) in self._query.tables for position in positions)
 
     def _subject(self, database: int, oid: int, position: int, file: int | None = None) -> _Subject | None:
-        """None for haop's own work, and for another database than that of the query."""
+        """None for haop's own work, for TimescaleDB's catalogue, and for another database than that of the query."""
         catalogue, shared = self._catalogues[database], self._catalogues[SHARED]
         names = {entry.name for _, entry in shared.entries.get((Catalogue.DATABASE, database), ())}
         if self._query.database and names and self._query.database not in names:
@@ -137,14 +159,16 @@ class Classifier:
         database_name = home.name if home else None
         table = _table_name(catalogue.named, oid, position)
         earlier = None if table else _table_name(catalogue.last_listed, oid, position)
-        if is_own(database_name, table[0] if table else None):
+        if is_own(database_name, table[0] if table else None) or (table and timescale.is_catalogue(table)):
             return None
-        least, listed = MANY_ROWS, catalogue.last_listed(Catalogue.CLASS, oid, position)
-        if self._query.tables and self._is_asked(database, oid):
-            least = 1
-        elif listed and listed.size:
-            least = max(FEW_ROWS, listed.size // 2)
+        least = self._least_rows(database, oid, position)
         return _Subject(database, database_name, oid or None, None if oid else file, table, earlier, least)
+
+    def _least_rows(self, database: int, oid: int, position: int) -> int:
+        if self._query.tables and self._is_asked(database, oid):
+            return 1
+        listed = self._catalogues[database].last_listed(Catalogue.CLASS, oid, position)
+        return max(FEW_ROWS, listed.size // 2) if listed and listed.size else MANY_ROWS
 
 
 def _table_name(look_up: Callable[[int, int, int], Entry | None], oid: int, position: int) -> TableName | None:

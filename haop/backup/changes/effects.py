@@ -245,6 +245,8 @@ class Interpreter:
         """Ends a series of records of pg_attribute."""
         if self._updated_columns and (at_inheritance or self._follows_inheritance):
             self._moves_partition = True
+            if (column := self._updated_columns[0]).oid:  # INHERIT and NO INHERIT do not update the child in pg_class
+                self._catalogue.doubt(Catalogue.INHERITS, self._effects.position, column, None)
         elif self._updated_columns:
             rewritten = self._effects.rewritten[-1] if self._effects.rewritten else None
             self._effects.columns += [(column, rewritten) for column in self._updated_columns]

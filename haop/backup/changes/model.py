@@ -17,6 +17,7 @@ TableName = tuple[str, str]  # schema and name
 class Kind(StrEnum):
     DROPPED_DATABASE = "dropped-database"
     DROPPED = "dropped"
+    DROPPED_CHUNKS = "dropped-chunks"  # of a hypertable
     TRUNCATED = "truncated"
     COLUMNS_CHANGED = "columns-changed"
     DELETED = "deleted"

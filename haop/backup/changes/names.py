@@ -51,7 +51,7 @@ class Entry(NamedTuple):
     kind: str = ""  # relkind; of a database "open", "unused", or "closed" to the monitoring role
     schema: int = 0
     file: int = 0
-    parent: int = 0  # of a partition
+    parent: int = 0  # of a partition or a chunk; the first one of an inheritance child
     size: int = 0  # the estimated rows of a small table, rounded up; 0: unknown, or large
 
 

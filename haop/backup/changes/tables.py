@@ -23,7 +23,8 @@ class ChangedTables:
         self._partitions: dict[int, set[int]] = defaultdict(set)
         for entries in catalogue.entries.values():
             for _, entry in entries:
-                self._partitions[entry.parent].add(entry.oid)
+                if catalogue.is_partitioned(entry.parent):
+                    self._partitions[entry.parent].add(entry.oid)
         # First all drops: only they show that a relation from before the first list was a table.
         self._dropped = {each.position: self._find_dropped(each) for each in transactions}
         self._dropped_at = {oid: position for position, oids in self._dropped.items() for oid in oids}

@@ -23,6 +23,7 @@ from haop.system.clock import SYSTEM_CLOCK
 _BATCH = 1000
 _VERBS = {
     Kind.DROPPED: "dropped",
+    Kind.DROPPED_CHUNKS: "dropped chunks of",
     Kind.TRUNCATED: "truncated",
     Kind.COLUMNS_CHANGED: "changed the columns of",
     Kind.DELETED: "deleted",
