@@ -1,6 +1,7 @@
 """`haop restore --table` and `--schema` restore tables unchanged, and list every object that they omit."""
 
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -124,6 +125,13 @@ def printed_sql(out: str) -> str:
     return f"{move} {drop}"
 
 
+def move_back(cluster: Cluster, haop: Haop, out: str) -> None:
+    """Run the command that a restore has printed last."""
+    words = shlex.split(out.splitlines()[-1])
+    done = haop("-C", str(cluster.project.root), *words[words.index("psql") :])
+    assert done.code == 0, done
+
+
 @pytest.mark.core
 def test_dropped_table_is_restored_into_a_new_schema(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
@@ -169,7 +177,7 @@ def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, hao
         done = haop(*where, "restore", "--table", name, "--to-name", "parts")
         assert done.code == 0, done.err
         ((found[name], rows),) = re.findall(rf"^(restored_\w+)\.{name} has (\d+) rows", done.out, re.MULTILINE)
-        assert rows == "1"
+        assert rows == ("2" if name == "parent" else "1")
     assert query(shared, f"SELECT body FROM {found['m1']}.m1") == [("one\n\\two\n\\unrestrict three\nfour",)]
     query(shared, f"INSERT INTO {found['m1']}.m1 VALUES (7)")
     assert query(shared, f"SELECT body FROM {found['m1']}.m1 WHERE at = 7") == query(shared, "SELECT body FROM m1")
@@ -180,6 +188,67 @@ def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, hao
     assert haop(*where, "restore", "--table", "numbered", "--table", "moods", "--to-name", "parts").code == 0
     done = haop(*where, "restore", "--table", "unlogged", "--to-name", "parts")
     assert (done.code, "is unlogged" in done.err, "Traceback" in done.err) == (1, True, False), done.err
+
+
+def test_parent_has_the_rows_of_all_its_descendants(shared: Cluster, haop: Haop) -> None:
+    as_application(
+        shared,
+        """
+        CREATE SCHEMA zoo; CREATE SCHEMA yard;
+        CREATE TABLE zoo.animals (id serial PRIMARY KEY); CREATE TABLE zoo.tagged (tag text DEFAULT 'x');
+        CREATE TABLE zoo.birds (wings int DEFAULT 2) INHERITS (zoo.animals);
+        CREATE TABLE zoo.swimmers () INHERITS (zoo.animals);
+        CREATE TABLE yard.ducks () INHERITS (zoo.birds, zoo.swimmers, zoo.tagged);
+        INSERT INTO zoo.animals DEFAULT VALUES; INSERT INTO zoo.birds DEFAULT VALUES;
+        INSERT INTO yard.ducks SELECT FROM generate_series(1, 5)""",
+    )
+    rows = "SELECT tableoid::regclass::text, id, (SELECT count(*) FROM zoo.tagged) FROM zoo.animals ORDER BY id"
+    before = as_application(shared, rows)
+    create_restore_point(shared, haop, "zoo")
+    as_application(shared, "DELETE FROM zoo.animals")
+    done = haop("-C", str(shared.project.root), "backup", "changes", "--table", "zoo.animals")
+    assert re.findall("deleted .*", done.out) == ["deleted 7 rows of zoo.animals"]
+
+    as_application(shared, "DROP TABLE zoo.animals CASCADE")
+    out = restore(shared, haop, "zoo", "--table", "zoo.animals")
+    assert (".animals has 7 rows" in out, "with FROM ONLY): zoo.animals" in out) == (True, True)
+    move_back(shared, haop, out)
+    assert as_application(shared, rows) == before
+
+    as_application(shared, "DROP SCHEMA zoo CASCADE")
+    out = restore(shared, haop, "zoo", "--schema", "zoo")
+    counts = dict(re.findall(r"\.(\w+) has (\d+) rows", out))
+    assert counts == {"animals": "7", "tagged": "5", "birds": "6", "swimmers": "5"}
+    move_back(shared, haop, out)
+    assert as_application(shared, rows) == before
+
+
+def test_table_that_lacks_rows_is_no_success_and_replaces_nothing(shared: Cluster, haop: Haop) -> None:
+    query(
+        shared,
+        """
+        CREATE FOREIGN DATA WRAPPER nowhere; CREATE SERVER far FOREIGN DATA WRAPPER nowhere;
+        CREATE TABLE spread (id int) PARTITION BY LIST (id);
+        CREATE TABLE spread_here PARTITION OF spread FOR VALUES IN (1);
+        CREATE UNLOGGED TABLE spread_fast PARTITION OF spread FOR VALUES IN (2);
+        CREATE FOREIGN TABLE spread_far PARTITION OF spread FOR VALUES IN (3) SERVER far;
+        INSERT INTO spread VALUES (1), (2);
+        CREATE TABLE people (id int); ALTER TABLE people OWNER TO shop;
+        CREATE TABLE staff (salary int) INHERITS (people); INSERT INTO staff VALUES (1, 1);
+        CREATE TABLE places (id int); CREATE TABLE towns () INHERITS (places); INSERT INTO towns VALUES (1);
+        CREATE EXTENSION tcn; ALTER EXTENSION tcn ADD TABLE towns""",
+    )
+    create_restore_point(shared, haop, "gaps")
+    command = ("-C", str(shared.project.root), "restore", "--to-name", "gaps")
+    done = haop(*command, "--table", "spread", "--table", "people")
+    assert (done.code, re.findall(r"has (\d+) rows", done.out)) == (3, ["1", "0"]), done
+    assert re.findall(r"public\.(\w+)\s+\(", done.err) == ["spread_far", "spread_fast", "staff"]
+    assert not re.search("DROP TABLE|SET SCHEMA", done.out)
+
+    schemas = query(shared, "SELECT count(*) FROM pg_namespace")
+    done = haop(*command, "--table", "places")
+    assert (done.code, "public.places had 1 rows, but its copy got 0" in done.err) == (1, True), done
+    assert query(shared, "SELECT count(*) FROM pg_namespace") == schemas
 
 
 def test_application_code_never_runs_as_superuser(shared: Cluster, haop: Haop) -> None:
@@ -265,7 +334,7 @@ def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster
     query(shared, "DROP SCHEMA said CASCADE")
     out = restore(shared, haop, "said", *(f"--table=said.{name}" for name in ("files", "more", "part", "bait")))
     assert re.findall(r"\.(\w+) has (\d+) rows", out) == [
-        ("files", "1"),
+        ("files", "2"),
         ("more", "1"),
         ("part", "1"),
         ("bait", "0"),
@@ -275,8 +344,7 @@ def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster
         "dependent views: said.seen",
         "foreign keys: to_file on said.links",
         "grants: said.files to guest",
-        "inheritance children: said.most",
-        "large objects: those of said.files.body, those of said.more.body",
+        "large objects: those of said.files.body, those of said.more.body, those of said.most.body",
         "links to parents: said.part was a partition of said.parts FOR VALUES IN (1)",
         "owners (now shop): guest, postgres",
         "policies: mine on said.files",

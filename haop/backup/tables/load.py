@@ -117,7 +117,7 @@ def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
 
     Raises:
         Unanswered: the server refused something.
-        HaopError: the dump is incomplete, or an extension cannot be created.
+        HaopError: the dump is incomplete, a table has not got the rows of its original, or an extension cannot be created.
     """
     manifest, rows = dump.manifest, Counter[int]()
     with connected(endpoint, loader.login, answer_seconds=_LOAD_SECONDS) as link, link.transaction():
@@ -129,8 +129,9 @@ def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
         for each in manifest.objects:
             _limit_rights(link, each, loader.owner)
         former.provide()
-        for unit, statement in manifest.loads:
-            rows[unit] += _copy(link, statement, dump.rows())
+        for tables, statement in manifest.loads:
+            rows.update(dict.fromkeys(tables, _copy(link, statement, dump.rows())))
+        _require_all_rows(manifest, rows, dump.counts())
         dump.finish()
         for statement in manifest.sequences:
             link.execute(statement.encode())
@@ -216,6 +217,18 @@ def _copy(link: BoundedConnection, statement: str, pieces: Iterator[bytes]) -> i
             for piece in pieces:
                 copy.write(piece)
         return cursor.rowcount
+
+
+def _require_all_rows(manifest: Manifest, loaded: Counter[int], selected: Mapping[int, int]) -> None:
+    """An extension may keep a table's rows in a place that haop does not know."""
+    for each in manifest.objects:
+        if each.key in selected and loaded[each.key] != selected[each.key]:
+            raise HaopError(
+                f"{each.former_name} had {selected[each.key]} rows, but its copy got {loaded[each.key]}; "
+                "nothing was restored",
+                hint="restore all data beside this cluster, with the same target, and take the rows from there: "
+                "haop copy ../restored",
+            )
 
 
 class _FormerNames:

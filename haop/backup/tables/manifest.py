@@ -11,7 +11,8 @@ from haop.postgres.connection import BoundedConnection, query
 
 RELATIONS = frozenset({"TABLE", "VIEW", "MATERIALIZED VIEW"})
 
-_SCRIPTS = ("1_wanted", "2_needed", "3_dependents", "4_properties", "5_left_out", "6_moved", "7_manifest")
+_SCRIPTS = ("1_wanted", "2_needed", "3_dependents", "4_properties", "5_left_out", "6_moved", "7_manifest",
+            "8_selected")  # fmt: skip
 _END = b"\n\\.\n"  # COPY doubles each backslash of a value, so no row looks like this
 
 # Linux allows 128 KiB for an argument, and 2 MiB for all. An object beyond the limit counts as gone, and is restored.
@@ -51,6 +52,10 @@ class Item:
     follows: bool = False  # moves with its table into another schema
     definer: bool = False  # a SECURITY DEFINER function
     private: bool = False  # a function that PUBLIC could not execute
+    listed: bool = False  # a table whose number of rows is printed
+    managed_as: str | None = None  # what it was to an extension, such as "hypertable"; the restored one is a plain one
+    has_children: bool = False  # by inheritance
+    gaps: Sequence[str] = ()  # the partitions and children whose rows it lacks, each with the reason
 
     @property
     def whole(self) -> bool:
@@ -101,7 +106,7 @@ class Manifest:
 
     objects: Sequence[Item]  # the requested ones first, in the order of the request
     needs: Sequence[tuple[int, int]]  # a unit, and one that it depends on
-    loads: Sequence[tuple[int, str]]  # a unit, and the COPY for the next rows
+    loads: Sequence[tuple[Sequence[int], str]]  # the tables in which SELECT finds the next rows, and their COPY
     sequences: Sequence[str]  # statements that set them
     extensions: Mapping[str, str]  # needed and gone, each with its schema
     reused: Sequence[str]  # descriptions of objects that are reused from the live database
@@ -128,7 +133,7 @@ class Manifest:
 
 
 class TableDump:
-    """The restored copy's output: the manifest, the SQL for before and after the load, then each table's rows.
+    """The restored copy's output: the manifest, the SQL for before and after the load, the rows, and their counts.
 
     The constructor blocks until the manifest and the SQL have arrived.
 
@@ -151,6 +156,10 @@ class TableDump:
                 self._need(len(self._unread) + 1)
             yield self._take(end + 1)
         self._take(len(_END) - 1)
+
+    def counts(self) -> dict[int, int]:
+        """The number of rows that SELECT gave in the copy, by the key of the table. They follow the last rows."""
+        return {int(key): int(count) for key, count in map(bytes.split, b"".join(self.rows()).splitlines())}
 
     def finish(self) -> None:
         """Wait for the end of the script, which may still fail."""

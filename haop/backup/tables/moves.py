@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from haop.backup.identifiers import quoted
 from haop.backup.tables.manifest import RELATIONS, Argument, Item, Names
@@ -22,6 +22,7 @@ class Moves:
     statements: Sequence[str]
     renamed: Mapping[int, str]  # by key: descriptions of the objects whose names are taken in the live database
     stuck: Sequence[str]  # operators whose names are taken: they cannot be renamed
+    staying: Sequence[Item] = ()  # the requested objects that must not take the place of their originals
 
 
 def plan_moves(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: Names, owner: str) -> Moves:
@@ -35,16 +36,21 @@ def plan_moves(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names:
         each.key for each in asked if names.has(each.kind, each.home, each.name, _arguments(each, former_names))
     }
     kept = existing & {each.key for each in asked if each.kind in RELATIONS}
+    # A table that lacks rows is better than none, but must not replace the one that may have them.
+    unfit = {each.unit for each in objects if each.managed_as or (each.gaps and each.key in existing)}
+    barred = {each.unit for each in objects if unfit and unfit & _closure([each.unit], needed)}
+    staying = [each for each in asked if each.key in barred]
     # A view on the copy of a table that still exists would show stale rows for ever.
     gone = [
         each
         for each in asked
         if each.key not in existing and (each.kind == "TABLE" or not kept & _closure([each.key], needed))
     ]
-    subjects = gone or asked
-    units = _closure([each.unit for each in (*subjects, *(each for each in objects if not each.asked))], needed)
+    subjects = [each for each in gone or asked if each.key not in barred]
+    dependencies = [each for each in objects if not each.asked and each.unit not in barred]
+    units = _closure([each.unit for each in (*subjects, *dependencies)], needed) if subjects or not staying else set()
     moving = [each for each in objects if each.unit in units]
-    return _Mover(names, owner, replaced=set() if gone else existing).run(subjects, moving)
+    return replace(_Mover(names, owner, replaced=set() if gone else existing).run(subjects, moving), staying=staying)
 
 
 class _Mover:

@@ -37,11 +37,11 @@ class RestoredTables:
     """The result of a table restore."""
 
     manifest: Manifest
-    tables: Sequence[tuple[Item, int]]  # with the number of rows; a partitioned table counts as one
+    tables: Sequence[tuple[Item, int]]  # with the number of rows; those of partitions and children included
     owner: str
     left_out: Mapping[str, Sequence[str]]  # of the tables in the new schema
     moves: Moves  # by hand, as `owner`
-    move_back: MoveBack | None  # None: all requested objects are unchanged
+    move_back: MoveBack | None  # None: no requested object needs to move, or can
     file: Path  # has the move back
 
 
@@ -116,7 +116,8 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
         record_names(cluster)  # else `haop backup changes` might list the drop of the new schema as a mistake
         with _advising_to_drop(dump.manifest), connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
             restored = _finish(cluster, link, selection, dump.manifest, loaded)
-        outcome.detail = f"{selection} of {selection.database} into {new}, {sum(loaded.rows.values())} rows"
+        rows = sum(count for table, count in restored.tables if table.whole)
+        outcome.detail = f"{selection} of {selection.database} into {new}, {rows} rows"
     return restored
 
 
@@ -166,5 +167,5 @@ def _finish(
         )
         private_files.folder(file.parent)
         private_files.write(file, move_back_file.render(plan, loaded.checksum, spec.postgres))
-    tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.whole and each.kind == "TABLE"]
+    tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.listed]
     return RestoredTables(manifest, tables, owner, load.left_out(manifest, owner), moves, plan, file)

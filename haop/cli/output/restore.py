@@ -1,13 +1,14 @@
 """The results of `haop restore`, `copy` and `up --from-backup`."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 from haop.backup.recovery import Recovery
 from haop.backup.tables.command import psql_command
+from haop.backup.tables.manifest import Item
 from haop.backup.tables.restore import RestoredTables
 from haop.backup.tables.selection import TableSelection
-from haop.cli.output import Result, styled
+from haop.cli.output import Part, Result, styled
 from haop.cli.output.cluster import started
 from haop.cli.output.console import warn
 from haop.cluster import Cluster
@@ -52,9 +53,31 @@ def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTable
 
 
 def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> Result:
-    """The last lines of a table restore."""
+    """The last lines of a table restore. The exit code is 3 if a requested table lacks rows."""
+    warnings = [
+        partial(warn, f"{table.schema}.{table.name} lacks the rows of {_abbreviate(table.gaps)}", None)
+        for table, _ in restored.tables
+        if table.asked and table.gaps
+    ]
+    lines = [*warnings, *_staying(restored.moves.staying), *_moving(project, selection, restored)]
+    return Result(lines, exit_code=3 if warnings else 0)
+
+
+def _staying(items: Sequence[Item]) -> Iterator[Part]:
+    for each in items:
+        yield ""
+        if each.kind != "TABLE":
+            yield f"{each.former_name} does not move back with the copy of its table; if it is gone, create it again."
+            continue
+        if each.managed_as:
+            yield f"{each.former_name} was a {each.managed_as}; its copy is a plain table, and cannot replace it."
+            yield f"If {each.former_name} is gone, first create it again, as your migrations do."
+        yield styled(f"Next, copy the rows that you need into {each.former_name}.", "bold")
+
+
+def _moving(project: Project, selection: TableSelection, restored: RestoredTables) -> list[Part]:
     if not (plan := restored.move_back):
-        return Result()
+        return []
     subjects = _abbreviate([each.former_name for each in plan.moves.subjects], limit=3)
     is_one = len(plan.moves.subjects) == 1
     command = f"  {psql_command(project, selection.database, plan, restored.file)}"
@@ -62,10 +85,10 @@ def next_step(project: Project, selection: TableSelection, restored: RestoredTab
         exists = "exists" if is_one else "exist"
         copy = f"Next, copy the rows that you need into {subjects}, which still {exists}."
         replace = "To replace instead, and lose the later rows: DROP TABLE ... CASCADE, then"
-        return Result(["", styled(copy, "bold"), replace, command])
+        return ["", styled(copy, "bold"), replace, command]
     if kinds := [kind for kind in _KINDS_SHOWN if any(step.kind == kind and step.name for step in plan.steps)]:
         subjects += f" with {'its' if is_one else 'their'} {', '.join(kinds)}"
-    return Result(["", f"Next, bring back {subjects}:", styled(command, "bold")])
+    return ["", f"Next, bring back {subjects}:", styled(command, "bold")]
 
 
 def _contents(restored: RestoredTables) -> list[str]:
@@ -76,6 +99,9 @@ def _contents(restored: RestoredTables) -> list[str]:
     words = {"ROUTINE": "function"}
     lists = {
         "also restored": [f"{words.get(each.kind, each.kind.lower())} {each.home}.{each.name}" for each in others],
+        "with inheritance children (copy each table's rows separately, with FROM ONLY)": [
+            each.former_name for each in manifest.objects if each.has_children
+        ],
         "extensions created": [f"{name} in {schema}" for name, schema in manifest.extensions.items()],
         "unchanged, so today's are used": manifest.reused,
         **{f"not restored: {kind}": names for kind, names in left_out.items()},

@@ -4,7 +4,7 @@
 -- DDL and queries on a table may call any user's functions, even while they are planned. So the superuser only reads and
 -- updates catalogs. Variables: wish (JSON), new (the first new schema), folder (has the file "live", and gets the results).
 --
--- This file finds the tables that were asked for, with their partitions.
+-- This file finds the tables that were asked for.
 UPDATE pg_event_trigger SET evtenabled = 'D';
 SET jit = off;
 SET client_min_messages = error;
@@ -13,6 +13,21 @@ SELECT set_config('haop.new', :'new', false);
 CREATE TEMP TABLE asked AS  -- without a name: the whole schema
 SELECT place, (each ->> 0)::name AS schema, (each ->> 1)::name AS name
 FROM jsonb_array_elements(:'wish'::jsonb -> 'asked') WITH ORDINALITY AS list (each, place);
+
+-- Relations that an extension has registered: it would not know a restored one that took such a name.
+CREATE TEMP TABLE managed (oid oid, what text);
+INSERT INTO managed SELECT objid, 'table of the extension ' || extname FROM pg_depend
+JOIN pg_extension ON pg_extension.oid = refobjid WHERE classid = 'pg_class'::regclass AND deptype = 'e';
+SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'timescaledb') AS has_timescaledb \gset
+\if :has_timescaledb
+    INSERT INTO managed SELECT oid, what FROM (
+        SELECT schema_name, table_name, 'hypertable' FROM _timescaledb_catalog.hypertable
+        UNION ALL SELECT user_view_schema, user_view_name, 'continuous aggregate' FROM _timescaledb_catalog.continuous_agg
+    ) AS named (schema, name, what) JOIN pg_class ON oid = to_regclass(format('%I.%I', schema, name));
+    INSERT INTO managed SELECT inhrelid, 'chunk' FROM managed JOIN pg_inherits ON inhparent = oid WHERE what = 'hypertable';
+\endif
+ANALYZE managed;
+CREATE TEMP VIEW chunks AS SELECT oid FROM managed WHERE what = 'chunk';
 
 DO $$
 DECLARE
@@ -97,8 +112,12 @@ SELECT key, kind, min(place) AS place
 FROM asked JOIN objects ON home = schema AND (asked.name IS NULL OR objects.name = asked.name AND kind = 'TABLE')
 JOIN parts ON part = key AND whole = key
 WHERE kind <> 'FOREIGN TABLE'
+    AND NOT (kind = 'VIEW' AND objid IN (SELECT oid FROM managed))
     -- Only a superuser can create these.
     AND NOT EXISTS (SELECT FROM pg_proc JOIN pg_language ON pg_language.oid = prolang
         WHERE (pg_proc.tableoid, pg_proc.oid) = (classid, objid) AND NOT lanpltrusted AND prokind <> 'a')
     AND NOT EXISTS (SELECT FROM pg_type WHERE (tableoid, oid) = (classid, objid) AND typtype IN ('b', 'p'))
 GROUP BY key, kind;
+-- A restored hypertable has the rows of its chunks already.
+DELETE FROM wanted USING pg_inherits WHERE key = pg_temp.key('pg_class'::regclass, inhrelid) AND inhrelid IN (TABLE chunks)
+    AND pg_temp.key('pg_class'::regclass, inhparent) IN (SELECT key FROM wanted);

@@ -18,11 +18,14 @@ UNION ALL
 SELECT pg_temp.key(tableoid, oid), true FROM pg_extension WHERE NOT :'wish'::jsonb -> 'extensions' ? extname;
 CREATE INDEX ON differing (key);
 
--- "owns": a partition or the sequence of a serial column, which are restored whenever their table is.
+-- "owns": a partition, an inheritance child or the sequence of a serial column, which are restored whenever their table is.
+-- The rows of chunks go into their hypertable instead.
 CREATE TEMP TABLE edges AS
 WITH owned (owner, key) AS (
     SELECT pg_temp.key(refclassid, refobjid), key FROM pg_depend JOIN objects USING (classid, objid)
     WHERE deptype = 'a' AND refclassid = classid AND (kind = 'SEQUENCE' OR kind = 'TABLE' AND refobjsubid = 0)
+    UNION SELECT pg_temp.key(classid, inhparent), key FROM pg_inherits JOIN objects ON objid = inhrelid AND kind = 'TABLE'
+    WHERE inhrelid NOT IN (TABLE chunks)
 )
 SELECT owner AS needer, key AS needed, 'owns' AS how FROM owned
 UNION
@@ -83,6 +86,17 @@ SELECT objects.*, whole, named, NULL::name AS schema FROM reached JOIN parts ON 
 WHERE comes AND whole >> 32 <> 'pg_extension'::regclass::bigint AND kind IS DISTINCT FROM 'FOREIGN TABLE';
 ANALYZE reached, coming;
 CREATE TEMP VIEW relations AS SELECT objid AS oid FROM coming WHERE classid = 'pg_class'::regclass;
+
+-- Each restored table, with all tables whose rows SELECT on it gives.
+CREATE TEMP TABLE families AS
+WITH RECURSIVE down (key, head, member) AS (
+    SELECT key, objid, objid FROM coming WHERE kind = 'TABLE'
+    UNION SELECT key, head, inhrelid FROM down JOIN pg_inherits ON inhparent = member AND NOT inhdetachpending
+    JOIN pg_class ON oid = inhrelid AND relpersistence <> 't'
+)
+TABLE down;
+CREATE INDEX ON families (member);
+ANALYZE families;
 
 CREATE TEMP TABLE reused AS
 SELECT classid, objid, home, type || ' ' || identity AS description

@@ -59,7 +59,7 @@ WITH RECURSIVE down (key) AS (
     UNION SELECT needed FROM called JOIN dependencies ON needer = key AND refclassid = 'pg_proc'::regclass
 )
 SELECT DISTINCT key, classid, objid, subid FROM called JOIN dependencies ON needer = key
-WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE (tableoid, oid) = (classid, objid) AND NOT conislocal)
+WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE (tableoid, oid) = (classid, objid) AND (NOT conislocal OR conrelid IN (TABLE chunks)))
     AND NOT EXISTS (SELECT FROM dependencies WHERE needer = key AND refclassid = 'pg_extension'::regclass)
     AND NOT coalesce(pg_temp.label(classid, objid) ~ '^[a-z ]+ pg_(temp|toast)\w*\.', false);
 ANALYZE dependents;

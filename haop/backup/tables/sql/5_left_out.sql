@@ -2,20 +2,37 @@
 -- The move back finds its steps in this list by kind and name.
 
 -- Any role can make its table depend on another role's table, and must not get those rows that way.
+-- SELECT on a parent gives its children's rows, but not their further columns.
 CREATE TEMP TABLE withheld AS
 SELECT each.oid FROM pg_class AS each JOIN pg_class AS root ON root.oid = coalesce(pg_partition_root(each.oid), each.oid)
 WHERE each.oid IN (TABLE relations) AND each.relkind = 'r' AND NOT EXISTS (
-    SELECT FROM (SELECT each.oid UNION SELECT pg_partition_ancestors(each.oid)) AS above
-    JOIN wanted ON key = pg_temp.key(each.tableoid, above.oid)
+    SELECT FROM families JOIN wanted USING (key) JOIN objects USING (key) WHERE member = each.oid AND (
+        pg_has_role(owner, each.relowner, 'USAGE') OR NOT EXISTS (
+            SELECT attname FROM pg_attribute WHERE attrelid = member AND NOT attisdropped
+            EXCEPT SELECT attname FROM pg_attribute WHERE attrelid = head))
 ) AND EXISTS (
     SELECT FROM wanted JOIN objects USING (key) WHERE NOT pg_has_role(owner, root.relowner, 'USAGE')
         AND (root.relrowsecurity OR NOT has_table_privilege(owner, root.oid, 'SELECT'))
 );
 
+CREATE TEMP TABLE gaps AS
+SELECT key, member, head, member::regclass || reason AS description FROM families JOIN pg_class ON oid = member, LATERAL (SELECT CASE
+    WHEN relkind = 'f' THEN ' (a foreign table: backups do not have its rows)'
+    WHEN relkind = 'r' AND relpersistence = 'u' THEN ' (unlogged: backups do not have its rows)'
+    WHEN oid IN (TABLE withheld) THEN ' (of another role: ask for it with a further --table)'
+END) AS gap (reason) WHERE reason IS NOT NULL;
+
+-- The tables in which an extension keeps the user's data, such as the jobs of pg_cron.
+CREATE TEMP TABLE extension_data AS
+SELECT objid::regclass::text AS name FROM pg_extension JOIN objects ON kind = 'TABLE' AND objid = ANY (extconfig)
+JOIN asked ON schema = home AND asked.name IS NULL WHERE objid NOT IN (TABLE relations);
+
 CREATE TEMP TABLE left_out (kind, name) AS
 SELECT 'rows of other roles'' tables (ask for them with --table)', oid::regclass::text FROM withheld
+UNION SELECT 'tables of extensions (ask for them with --table)', name FROM extension_data
 UNION SELECT 'foreign keys', pg_temp.identity(tableoid, oid) FROM pg_constraint
 WHERE contype = 'f' AND conparentid = 0 AND (conrelid IN (TABLE relations) OR confrelid IN (TABLE relations))
+    AND conrelid NOT IN (TABLE chunks)
 UNION SELECT 'triggers', pg_temp.identity(tableoid, oid) FROM pg_trigger
 WHERE tgrelid IN (TABLE relations) AND NOT tgisinternal AND tgparentid = 0
 UNION SELECT 'policies', pg_temp.identity(tableoid, oid) FROM pg_policy WHERE polrelid IN (TABLE relations)
@@ -41,7 +58,7 @@ WHERE kind IN ('VIEW', 'MATERIALIZED VIEW', 'ROUTINE') AND needer NOT IN (SELECT
     AND needed IN (SELECT key FROM coming WHERE kind IN ('TABLE', 'VIEW', 'MATERIALIZED VIEW'))
 UNION SELECT CASE WHEN relispartition THEN 'foreign partitions' ELSE 'inheritance children' END, inhrelid::regclass::text
 FROM pg_inherits JOIN pg_class ON oid = inhrelid AND relkind NOT IN ('i', 'I')
-WHERE inhparent IN (TABLE relations) AND inhrelid NOT IN (TABLE relations)
+WHERE inhparent IN (TABLE relations) AND inhrelid NOT IN (TABLE relations) AND inhrelid NOT IN (TABLE chunks)
 UNION SELECT kind, name FROM steps WHERE kind IN ('links to parents', 'publications') AND causes && ARRAY(SELECT key FROM coming)
 UNION SELECT 'rows of unlogged tables', oid::regclass::text FROM pg_class
 WHERE oid IN (TABLE relations) AND relkind = 'r' AND relpersistence = 'u'

@@ -23,7 +23,10 @@ BEGIN
         EXECUTE format('CREATE SCHEMA IF NOT EXISTS %I', target);
         UPDATE coming SET schema = target WHERE (home, partition) = (source.home, source.partition);
     END LOOP;
-    IF target IS NULL THEN
+    IF target IS NULL AND EXISTS (TABLE extension_data) THEN
+        RAISE '--schema leaves out the tables of extensions; ask for them with --table: %',
+            (SELECT string_agg(name, ', ' ORDER BY name) FROM extension_data);
+    ELSIF target IS NULL THEN
         RAISE 'nothing to restore: there was no table in %, and nothing that is gone or changed since',
             (SELECT string_agg(quote_ident(schema), ', ') FROM asked);
     END IF;

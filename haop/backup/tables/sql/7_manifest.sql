@@ -1,29 +1,41 @@
 -- Writes the files "manifest" (see haop/backup/tables/manifest.py) and "rows.sql", which prints the rows in its order.
 
--- A unit moves back as one: a table with its partitions, indexes and sequences; a range type with its constructors.
+-- A unit moves back as one: a table with its partitions or children, indexes and sequences; a range type with its constructors.
 CREATE TEMP TABLE units AS
 WITH RECURSIVE down (unit, key) AS (
     SELECT whole, whole FROM coming WHERE whole NOT IN (SELECT needed FROM edges JOIN coming ON key = needer WHERE how = 'owns')
     UNION SELECT unit, needed FROM down JOIN edges ON needer = key AND how = 'owns'
 )
-SELECT unit, key AS whole FROM down;
+SELECT min(unit) AS unit, key AS whole FROM down GROUP BY key;  -- a child may have several parents
 ANALYZE units;
 
 -- The hash of an enum's value differs in another database, so hash partitions are filled through their root.
+-- "is_selected": only TimescaleDB finds all rows of the table, because a compressed chunk has them in another one.
 CREATE TEMP TABLE loads AS
-SELECT row_number() OVER (ORDER BY root.named DESC, unit, leaf.key) AS place, unit, leaf.objid::regclass AS source,
+SELECT row_number() OVER (ORDER BY is_selected, root.named DESC, unit, leaf.key) AS place, leaf.key, is_selected, leaf.objid::regclass AS source,
     target::regclass, (
-        SELECT coalesce('(' || string_agg(quote_ident(attname), ', ' ORDER BY attnum) || ')', '') FROM pg_attribute
+        SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
         WHERE attrelid = target AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
     ) AS columns
 FROM coming AS leaf JOIN units USING (whole) JOIN coming AS root ON root.key = unit
 JOIN pg_class ON (pg_class.tableoid, oid) = (leaf.classid, leaf.objid) AND relkind = 'r' AND oid NOT IN (TABLE withheld),
 LATERAL (SELECT CASE WHEN EXISTS (
     SELECT FROM pg_partition_ancestors(oid) JOIN pg_partitioned_table ON partrelid = relid AND partstrat = 'h'
-) THEN root.objid ELSE leaf.objid END AS target) AS chosen;
+) THEN root.objid ELSE leaf.objid END AS target, oid IN (SELECT oid FROM managed WHERE what IN ('hypertable', 'chunk')) AS is_selected) AS chosen;
+
+DO $$ BEGIN
+    IF EXISTS (SELECT FROM loads WHERE is_selected) AND current_setting('shared_preload_libraries') !~ 'timescaledb' THEN
+        RAISE 'a hypertable cannot be read without the library timescaledb: add it to the image and to shared_preload_libraries';
+    END IF;
+END $$;
+
+-- The tables whose number of rows haop prints, and those of them in which it must equal that of SELECT.
+CREATE TEMP TABLE listed AS
+SELECT key FROM coming WHERE kind = 'TABLE' AND key IN (SELECT unit FROM units UNION SELECT key FROM wanted) AND NOT partition;
+CREATE TEMP TABLE counted AS TABLE listed EXCEPT SELECT key FROM gaps;
 
 -- COPY of a table is not planned, so it calls no function of a user.
-SELECT format($$COPY %s %s TO STDOUT; SELECT '\.';$$, source, columns) FROM loads ORDER BY place
+SELECT format($$COPY %s %s TO STDOUT; SELECT '\.';$$, source, '(' || columns || ')') FROM loads WHERE NOT is_selected ORDER BY place
 \set file :folder/rows.sql
 \g :file
 
@@ -47,7 +59,13 @@ SELECT jsonb_build_object(
             'owner', pg_get_userbyid(owner), 'asked', place IS NOT NULL, 'named', named AND coming.key = whole,
             'definition', CASE WHEN named AND prokind IN ('f', 'p') THEN pg_get_functiondef(objid) END,
             'follows', coming.kind IN ('INDEX', 'SEQUENCE') AND coming.key <> unit, 'definer', coalesce(prosecdef, false),
-            'private', proacl IS NOT NULL AND NOT EXISTS (SELECT FROM aclexplode(proacl) WHERE grantee = 0)
+            'private', proacl IS NOT NULL AND NOT EXISTS (SELECT FROM aclexplode(proacl) WHERE grantee = 0),
+            'listed', coming.key IN (TABLE listed),
+            'managed_as', (SELECT min(what) FROM managed WHERE (classid, objid) = ('pg_class'::regclass, managed.oid)),
+            'has_children', coming.key IN (
+                SELECT key FROM families JOIN pg_class ON pg_class.oid = head AND relkind = 'r'
+                WHERE member <> head AND member IN (TABLE relations)),
+            'gaps', ARRAY(SELECT description FROM gaps WHERE gaps.key = coming.key AND member <> head ORDER BY 1)
         )
         FROM coming JOIN units USING (whole) LEFT JOIN wanted ON wanted.key = unit
         LEFT JOIN pg_proc ON (pg_proc.tableoid, pg_proc.oid) = (classid, objid)
@@ -61,7 +79,11 @@ SELECT jsonb_build_object(
             WHERE pg_temp.key('pg_class'::regclass, inhrelid) = needer.whole
         ) AS next (key) JOIN units AS needed ON needed.whole = next.key WHERE needer.unit <> needed.unit
     ),
-    'loads', ARRAY(SELECT json_build_array(unit, format('COPY %s %s FROM STDIN', target, columns)) FROM loads ORDER BY place),
+    'loads', ARRAY(
+        SELECT json_build_array(
+            ARRAY(SELECT key FROM families WHERE member = source), format('COPY %s %s FROM STDIN', target, '(' || columns || ')')
+        ) FROM loads ORDER BY place
+    ),
     'sequences', ARRAY(SELECT pg_temp.set_value(objid) FROM coming WHERE kind = 'SEQUENCE'),
     'extensions', ARRAY(SELECT json_build_array(name, schema) FROM extensions WHERE comes ORDER BY oid),
     'reused', ARRAY(SELECT description FROM reused ORDER BY 1),
