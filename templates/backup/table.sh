@@ -1,7 +1,7 @@
 # --- Tables of a restored copy, for haop to load into the cluster.
 
 # The SQL is haop/backup/tables/sql: it moves the selected objects into schemas whose names begin with NEW, creates a
-# role NEW that can only read, and writes some files. Prints a line with the manifest; a line with the sizes in bytes of the
+# role NEW that can only read, and writes two files. Prints a line with the manifest; a line with the sizes in bytes of the
 # pre-data and post-data sections; both texts; the rows of each table, which end with a line "\."; and likewise their counts.
 table() {  # DATABASE NEW WISH SQL FINGERPRINT...
     owner=$2
@@ -32,8 +32,6 @@ SQL
     printf '%s %s\n' "$(wc -c <"$private/pre-data")" "$(wc -c <"$private/post-data")"
     cat "$private/pre-data" "$private/post-data"
     as_owner -f "$private/rows.sql"
-    (PGOPTIONS=$options psql_in_copy -f "$private/unmove.sql")
-    as_owner -f "$private/selected.sql"
 }
 
 # These transactions had not committed at the target, and would hold their locks forever.

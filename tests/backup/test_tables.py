@@ -8,6 +8,9 @@ from dataclasses import replace
 import psycopg
 import pytest
 
+from haop.backup.changes.names import record as record_names
+from haop.backup.choice import Target
+from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
 from tests import support
 from tests.backup.support import archived, take_backup
@@ -438,3 +441,20 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
         assert (done.code, message in done.err) == (code, True), (arguments, done)
         assert ("choose an earlier one" in done.err) == (" then; " in message), (arguments, done)
     assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
+
+
+def test_recovery_preloads_the_libraries_that_it_can(shared: Cluster, haop: Haop) -> None:
+    """Only the backup names auth_delay, and only the backup service has seen pg_prewarm."""
+    primary = support.primary_of(shared)
+    query(shared, "ALTER SYSTEM SET shared_preload_libraries = gone, '$libdir/auth_delay', pg_stat_statements")
+    take_backup(shared)
+    for value in ("pg_prewarm", "DEFAULT"):
+        query(shared, f"ALTER SYSTEM SET shared_preload_libraries = {value}")
+        shared.runtime.stop(primary)
+        assert haop("-C", str(shared.project.root), "up", "--yes").code == 3  # the backups are on the nodes' disk
+        record_names(shared)
+    loaded = (
+        "SELECT DISTINCT split_part(name, '.', 1) FROM pg_settings WHERE name ~ '^(auth_delay|pg_.*)[.]' ORDER BY 1"
+    )
+    recovery = Recovery.of_running(shared, Target(), support.Quiet())
+    assert recovery.audit("shop", loaded, print).lines == ("auth_delay", "pg_prewarm")

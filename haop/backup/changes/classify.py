@@ -108,7 +108,8 @@ class Classifier:
             # A key may have cascaded from a few rows, without which the many cannot be put back.
             is_whole = not self._query.tables and bool(large)
             for (subject, kind), total in sums.items():
-                if (subject, kind) in large or (is_whole and subject.oid):
+                may_cascade = subject.oid and not (subject.table and timescale.is_compressed(subject.table))
+                if (subject, kind) in large or (is_whole and may_cascade):
                     moment = datetime.fromisoformat(time.decode())
                     if place := self._locate(lsn, moment):
                         yield _change(place, moment, _KINDS[kind], subject, total)

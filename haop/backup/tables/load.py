@@ -117,7 +117,7 @@ def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
 
     Raises:
         Unanswered: the server refused something.
-        HaopError: the dump is incomplete, a table has not got the rows of its original, or an extension cannot be created.
+        HaopError: the dump is incomplete, a table lacks rows, or an extension cannot be created.
     """
     manifest, rows = dump.manifest, Counter[int]()
     with connected(endpoint, loader.login, answer_seconds=_LOAD_SECONDS) as link, link.transaction():

@@ -11,8 +11,7 @@ from haop.postgres.connection import BoundedConnection, query
 
 RELATIONS = frozenset({"TABLE", "VIEW", "MATERIALIZED VIEW"})
 
-_SCRIPTS = ("1_wanted", "2_needed", "3_dependents", "4_properties", "5_left_out", "6_moved", "7_manifest",
-            "8_selected")  # fmt: skip
+_SCRIPTS = ("1_wanted", "2_needed", "3_dependents", "4_properties", "5_left_out", "6_moved", "7_manifest", "8_rows")
 _END = b"\n\\.\n"  # COPY doubles each backslash of a value, so no row looks like this
 
 # Linux allows 128 KiB for an argument, and 2 MiB for all. An object beyond the limit counts as gone, and is restored.

@@ -89,7 +89,7 @@ def restore(
 
     \b
     Exit codes: 0 done, 1 failed, 2 refused (the target cannot be restored; not confirmed), 3 done, but the status has
-    warnings, 4 no primary.
+    warnings or a table lacks rows, 4 no primary.
 
     \b
     Examples:

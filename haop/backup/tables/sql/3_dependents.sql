@@ -59,7 +59,7 @@ WITH RECURSIVE down (key) AS (
     UNION SELECT needed FROM called JOIN dependencies ON needer = key AND refclassid = 'pg_proc'::regclass
 )
 SELECT DISTINCT key, classid, objid, subid FROM called JOIN dependencies ON needer = key
-WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE (tableoid, oid) = (classid, objid) AND (NOT conislocal OR conrelid IN (TABLE chunks)))
+WHERE NOT EXISTS (SELECT FROM pg_constraint WHERE (tableoid, oid) = (classid, objid) AND NOT conislocal)
     AND NOT EXISTS (SELECT FROM dependencies WHERE needer = key AND refclassid = 'pg_extension'::regclass)
     AND NOT coalesce(pg_temp.label(classid, objid) ~ '^[a-z ]+ pg_(temp|toast)\w*\.', false);
 ANALYZE dependents;
@@ -170,6 +170,10 @@ UPDATE definitions SET needs = needs || ARRAY(
     SELECT pg_temp.need('PATH ' || home) FROM dependencies JOIN objects ON objects.key = pg_temp.key(refclassid, refobjid)
     WHERE needer = definitions.key AND objects.kind = 'OPERATOR' AND name = '='
 ) WHERE statements[1] ~ 'IS DISTINCT FROM|NULLIF\(|JOIN .* USING \(|CASE ';
+-- TimescaleDB gives chunks what their hypertable gets, but does not notice the statements of the move back, which run inside
+-- a REFRESH. A foreign key would then check no row.
+DELETE FROM dependents WHERE key IN (SELECT key FROM definitions WHERE relation IN (TABLE chunks));
+UPDATE definitions SET statements = NULL FROM managed WHERE oid = relation AND what = 'hypertable';
 ANALYZE definitions;
 
 INSERT INTO steps (key, causes, carrier, label, kind, name, owner, stage, statements, needs, tables)

@@ -34,7 +34,7 @@ UNION SELECT 'foreign keys', pg_temp.identity(tableoid, oid) FROM pg_constraint
 WHERE contype = 'f' AND conparentid = 0 AND (conrelid IN (TABLE relations) OR confrelid IN (TABLE relations))
     AND conrelid NOT IN (TABLE chunks)
 UNION SELECT 'triggers', pg_temp.identity(tableoid, oid) FROM pg_trigger
-WHERE tgrelid IN (TABLE relations) AND NOT tgisinternal AND tgparentid = 0
+WHERE tgrelid IN (TABLE relations) AND NOT tgisinternal AND tgparentid = 0 AND tgfoid::regproc::text !~ '^_timescaledb_'
 UNION SELECT 'policies', pg_temp.identity(tableoid, oid) FROM pg_policy WHERE polrelid IN (TABLE relations)
 UNION SELECT 'row-level security', oid::regclass::text FROM pg_class WHERE oid IN (TABLE relations) AND relrowsecurity
 UNION SELECT 'rules', pg_temp.identity(tableoid, oid) FROM pg_rewrite WHERE ev_class IN (TABLE relations) AND rulename <> '_RETURN'
@@ -54,7 +54,7 @@ UNION SELECT 'large objects', count(*) || ' in the database' FROM pg_largeobject
 WHERE EXISTS (SELECT FROM asked WHERE name IS NULL) HAVING count(*) > 0
 UNION SELECT CASE kind WHEN 'ROUTINE' THEN 'dependent functions' ELSE 'dependent views' END, pg_temp.identity(classid, objid)
 FROM edges JOIN objects ON key = needer
-WHERE kind IN ('VIEW', 'MATERIALIZED VIEW', 'ROUTINE') AND needer NOT IN (SELECT key FROM coming)
+WHERE kind IN ('VIEW', 'MATERIALIZED VIEW', 'ROUTINE') AND needer NOT IN (SELECT key FROM coming) AND home <> '_timescaledb_internal'
     AND needed IN (SELECT key FROM coming WHERE kind IN ('TABLE', 'VIEW', 'MATERIALIZED VIEW'))
 UNION SELECT CASE WHEN relispartition THEN 'foreign partitions' ELSE 'inheritance children' END, inhrelid::regclass::text
 FROM pg_inherits JOIN pg_class ON oid = inhrelid AND relkind NOT IN ('i', 'I')

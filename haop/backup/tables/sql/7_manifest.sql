@@ -1,4 +1,4 @@
--- Writes the files "manifest" (see haop/backup/tables/manifest.py) and "rows.sql", which prints the rows in its order.
+-- Writes the file "manifest"; see haop/backup/tables/manifest.py.
 
 -- A unit moves back as one: a table with its partitions or children, indexes and sequences; a range type with its constructors.
 CREATE TEMP TABLE units AS
@@ -24,8 +24,10 @@ LATERAL (SELECT CASE WHEN EXISTS (
 ) THEN root.objid ELSE leaf.objid END AS target, oid IN (SELECT oid FROM managed WHERE what IN ('hypertable', 'chunk')) AS is_selected) AS chosen;
 
 DO $$ BEGIN
-    IF EXISTS (SELECT FROM loads WHERE is_selected) AND current_setting('shared_preload_libraries') !~ 'timescaledb' THEN
-        RAISE 'a hypertable cannot be read without the library timescaledb: add it to the image and to shared_preload_libraries';
+    IF EXISTS (SELECT FROM loads WHERE is_selected) AND current_setting('shared_preload_libraries') !~ 'timescaledb'
+        AND EXISTS (SELECT FROM pg_attribute WHERE atttypid = to_regtype('_timescaledb_internal.compressed_data'))
+    THEN
+        RAISE 'compressed chunks need timescaledb in the image and in shared_preload_libraries; run haop up, then restore again';
     END IF;
 END $$;
 
@@ -33,11 +35,6 @@ END $$;
 CREATE TEMP TABLE listed AS
 SELECT key FROM coming WHERE kind = 'TABLE' AND key IN (SELECT unit FROM units UNION SELECT key FROM wanted) AND NOT partition;
 CREATE TEMP TABLE counted AS TABLE listed EXCEPT SELECT key FROM gaps;
-
--- COPY of a table is not planned, so it calls no function of a user.
-SELECT format($$COPY %s %s TO STDOUT; SELECT '\.';$$, source, '(' || columns || ')') FROM loads WHERE NOT is_selected ORDER BY place
-\set file :folder/rows.sql
-\g :file
 
 CREATE FUNCTION pg_temp.set_value(sequence regclass, OUT statement text) LANGUAGE plpgsql AS $$ BEGIN
     EXECUTE format('SELECT format(''SELECT pg_catalog.setval(%%L, %%s, %%L)'', $1, last_value, is_called) FROM %s', sequence)

@@ -1,10 +1,14 @@
--- Writes the files that run after pg_dump and "rows.sql". In "selected.sql" the reading role prints the rows that only SELECT
--- finds, and then what SELECT counts in each table. The superuser prepares that with "unmove.sql".
+-- Writes the file "rows.sql", which the reading role runs after pg_dump. It prints the rows in the manifest's order, and then
+-- what SELECT counts in each table.
+\set file :folder/rows.sql
+\o :file
+
+-- COPY of a table is not planned, so it calls no function of a user.
+SELECT format($$COPY %s %s TO STDOUT; SELECT '\.';$$, source, '(' || columns || ')') FROM loads WHERE NOT is_selected ORDER BY place;
 
 -- Extensions and function bodies find objects by their former names. Planning runs the functions of indexes and statistics,
 -- so those are hidden. It still runs those of a partition key, so the role may read only what is restored.
-\set file :folder/unmove.sql
-\o :file
+SELECT '\connect - postgres';
 SELECT format('UPDATE %s SET %snamespace = %s WHERE oid = ANY (%L);', catalogs.classid, prefix, pg_namespace.oid, array_agg(objid))
 FROM moves JOIN objects USING (key) JOIN catalogs USING (classid) JOIN pg_namespace ON nspname = home
 GROUP BY catalogs.classid, prefix, pg_namespace.oid;
@@ -14,8 +18,7 @@ SELECT DISTINCT format('GRANT USAGE ON SCHEMA %I TO %I;', home, :'new') FROM rea
 SELECT format('GRANT SELECT ON %I.%I TO %I;', home, name, :'new') FROM coming
 WHERE key IN (SELECT key FROM counted UNION SELECT key FROM loads WHERE is_selected);
 
-\set file :folder/selected.sql
-\o :file
+SELECT '\connect - ' || :'new';
 SELECT 'SET constraint_exclusion = off; SET jit = off;';
 SELECT 'SET timescaledb.disable_load = off;' WHERE EXISTS (SELECT FROM loads WHERE is_selected);
 SELECT format($$COPY (SELECT %s FROM %I.%I) TO STDOUT; SELECT '\.';$$, columns, home, name)
