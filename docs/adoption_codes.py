@@ -42,7 +42,11 @@ Of the official image's variables, haop reads `POSTGRES_USER`, `POSTGRES_PASSWOR
 `_FILE` forms. It finds the data wherever `PGDATA` has put them. `POSTGRES_INITDB_ARGS` has had its effect, which is
 in the data. `POSTGRES_INITDB_WALDIR` is refused as `links`, and `POSTGRES_HOST_AUTH_METHOD=trust` as `trust`. The
 variables of libpq, such as `PGUSER` and `PGTZ`, stay with the service's clients. The servers get all other
-variables."""
+variables.
+
+What the image declares for its server does not hold for haop's containers: they have their own health check, user,
+working directory and stop signal, and haop's clients ignore the image's variables of libpq. If the service has only
+the image's health check, haop's lines replace it with `pg_isready`, because the endpoint has no data directory."""
 
 
 def main() -> int:

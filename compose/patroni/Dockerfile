@@ -7,9 +7,9 @@ FROM $BASE AS made
 # The image may have another user. This stage is never run.
 # hadolint ignore=DL3002
 USER 0
-# No pinned version: it follows the Debian release of that image.
+# No pinned version: it follows the Debian release of that image. Only Debian's package source has to work, not an extension's.
 # hadolint ignore=DL3008
-RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv && rm -rf /var/lib/apt/lists/*
+RUN apt-get update; apt-get install --yes --no-install-recommends python3-venv && rm -rf /var/lib/apt/lists/*
 COPY requirements.txt /
 RUN python3 -m venv /opt/patroni \
     && /opt/patroni/bin/pip install --no-cache-dir --require-hashes --requirement /requirements.txt
@@ -18,7 +18,7 @@ RUN python3 -m venv /opt/patroni \
 FROM $BASE
 USER 0
 # hadolint ignore=DL3008
-RUN apt-get update && apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
+RUN apt-get update; apt-get install --yes --no-install-recommends nftables python3 && rm -rf /var/lib/apt/lists/* \
     && install -d -m 755 /etc/haop /opt/haop
 COPY --from=made /opt/patroni /opt/patroni
 # haop's code is not in the image: `haop up` writes it into the volume at /etc/haop.

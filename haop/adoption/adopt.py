@@ -326,7 +326,7 @@ def _restore(
     transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=state.taken)
     try:
         with progress.step(f"stop {old.name}"):
-            docker.stop(old.id, old_image=True)
+            docker.stop(old.id)
         checksum = transfer.run(accounts.script(cluster, state.accounts, server, known), progress)
         _require_unchanged(cluster, state, checksum, hint=None)
     except KeyboardInterrupt:

@@ -33,6 +33,8 @@ _FOLDER, _FILES, _ENV_FILES = (f"{_STACK}.{name}" for name in ("working_dir", "c
 _ONEOFF = "com.docker.compose.oneoff"
 _STOP_SECONDS, _ANSWER_SECONDS = 600, 120.0
 _BACKUP = re.compile(r"backup|pg_dump|pgdump|barman|wal-g|pgbackrest", re.IGNORECASE)  # in an image or a command
+_SIGINT = {"SIGINT", 2}  # Podman may give the number
+_FAST_SHUTDOWN = ("pg_ctl", "stop", "--silent", "--mode=fast")  # it waits for a minute at most
 _SHARED_NETWORKS = {"bridge", "host", "none", "podman"}
 
 _RUN_SQL = Path(__file__).with_name("ask.sh").read_text(encoding="utf-8")
@@ -131,6 +133,7 @@ class OldContainerClient:
             published=_published(host["PortBindings"] or {}),
             is_public=_is_public(host),
             host_network=host["NetworkMode"] == "host",
+            has_health_check=((config.get("Healthcheck") or {}).get("Test") or ["NONE"]) != ["NONE"],
             own_environment={name: value for name, value in environment.items() if of_image.get(name) != value},
             memory=host["Memory"] or 0,
             cpus=(host["NanoCpus"] or 0) / 1e9,
@@ -306,16 +309,16 @@ class OldContainerClient:
         with translate_errors(f"tag the image of {old.name}"):
             self._client.tag(self._client.inspect_container(old.id)["Image"], repository, tag)
 
-    def stop(self, container: str, *, old_image: bool = False) -> None:
+    def stop(self, container: str) -> None:
         """Stop the container cleanly, if it still exists, and disable its restart policy. Nothing else changes.
 
-        An `old_image` may have the stop signal SIGTERM, at which PostgreSQL waits for all clients to leave.
+        Its image may declare a stop signal at which PostgreSQL waits for all clients to leave, or writes no checkpoint.
         """
         with translate_errors("stop the container"), suppress(NotFound):
             self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
-            with suppress(APIError):  # it has stopped already
-                if old_image:
-                    self._client.kill(container, "SIGINT")
+            if self._client.inspect_container(container)["Config"].get("StopSignal") not in _SIGINT:
+                with suppress(APIError):  # it has stopped already
+                    run_inside(self._client, container, _FAST_SHUTDOWN, user="postgres", seconds=_STOP_SECONDS)
             stop_container(self._client, container, "the database", _STOP_SECONDS, lambda: self._work(container))
 
     def start(self, container: str, restart: str | None) -> None:

@@ -36,7 +36,7 @@ def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> A
         service = override.service_without_lines(lines, cluster.project.state)
         image = service.get("image") or f"{lines.project.name}-{lines.service}"
         if "build" not in service:
-            pull_missing(containers, image, progress.step)
+            pull_missing(containers, image, progress.step, service.get("platform"))
         elif _variables(containers, image).get("PG_MAJOR") != present:
             with (
                 progress.step(f"build {lines.service}"),

@@ -52,7 +52,13 @@ class Target:
 
 
 def target(
-    containers: Containers, old: OldContainer, postgres: int | None, image: str | None, progress: Progress
+    containers: Containers,
+    old: OldContainer,
+    postgres: int | None,
+    image: str | None,
+    progress: Progress,
+    *,
+    platform: str | None,
 ) -> Target:
     """The operator's choice; by default that of `haop init`, in the old image's variant. Pulls the image.
 
@@ -65,7 +71,7 @@ def target(
         postgres = newest_image(postgres)
         image = f"postgres:{postgres}-alpine" if "alpine" in old.image_name.rpartition(":")[2] else None
     name = image or f"postgres:{postgres}"
-    pull_missing(containers, name, progress.step)
+    pull_missing(containers, name, progress.step, platform)
     found = dict(entry.partition("=")[::2] for entry in containers.image_environment(name)).get("PG_MAJOR", "")
     if not found.isdigit() or int(found) not in ([postgres] if postgres else POSTGRES_VERSIONS):
         has = f"has PostgreSQL {found}" if found else "is not compatible with the official postgres image"
@@ -104,7 +110,7 @@ class Transfer:
             with progress.step(f"rehearse the dump and its restore into PostgreSQL {self.spec.postgres}") as say:
                 with _on_old(self.containers, self.spec, self.old.image, self.taken, "copy") as job:
                     job.until()
-                lines = self._on_new("rehearse", say, network, {"PGPASSWORD": password, "HAOP_VOLUME": _SCRATCH}, {})
+                lines = self._on_new("rehearse", say, network, {"HAOP_PASSWORD": password, "HAOP_VOLUME": _SCRATCH}, {})
         except StepFailed as error:
             hint = "correct that in the old database; or choose another version or image: --postgres, --image"
             raise Refused(f"the rehearsal failed; {self.old.name} is unchanged: {error.message}", hint=hint) from error
@@ -153,6 +159,7 @@ class Transfer:
             purpose=f"adopt-{step}",
             writable=volumes,
             network=network,
+            platform=self.spec.compose.platform,
         )
         with closing(output):
             return RunningJob(output).until()

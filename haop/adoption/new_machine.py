@@ -54,7 +54,7 @@ def _provide_image(cluster: Cluster, lines: Override | None, progress: Progress)
         with progress.step(f"build {lines.service}"):
             application.build(stack, lines.service)
         containers.tag(application.service(stack, lines.service).get("image", f"{stack.name}-{lines.service}"), image)
-    pull_missing(containers, image, progress.step)
+    pull_missing(containers, image, progress.step, project.spec.compose.platform)
 
 
 def _write_record(cluster: Cluster, lines: Override) -> None:

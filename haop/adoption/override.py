@@ -51,6 +51,10 @@ def plan(
     variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
     if old.user == "postgres" and "PGUSER" not in old.environment:  # the role that psql had without -U
         variables["PGUSER"] = "postgres"
+    keys = dict(guest.KEYS)
+    if old.has_health_check and not config.get("healthcheck", {}).get("test"):
+        # The image's check may look for the server's process or files, and other services may wait for it.
+        keys["healthcheck"] = {"test": ["CMD", "pg_isready", "--host=127.0.0.1", f"--port={server.port}"]}
     relative = os.path.relpath(folder, Path(project.folder).resolve())
     text = rendering.override(
         {
@@ -58,7 +62,7 @@ def plan(
             "end": END,
             "service": old.service,
             "cluster": spec.name,
-            "keys": guest.KEYS,
+            "keys": keys,
             "entries": override_text.entries(spec),
             "project": project.name,
             "folder": relative,

@@ -134,7 +134,9 @@ def plan(
         and (options.ask_to_stop_with_stack() if options.stop_with_stack is None else options.stop_with_stack),
         # The next build of the service would take the image's name.
         image=f"haop-adopted-{name}:{old.id[:12]}" if "build" in config else None,
-        dump=_dump_choices(name, old, server, options, progress) if old.needs_dump else None,
+        dump=_dump_choices(name, old, server, options, progress, platform=config.get("platform"))
+        if old.needs_dump
+        else None,
     )
     adoption = rules.decide(old, server, choices, database, known)
     if in_place:
@@ -201,10 +203,10 @@ def _require_local_files(old: OldContainer) -> None:
 
 
 def _dump_choices(
-    name: str, old: OldContainer, server: OldServer, options: AdoptOptions, progress: Progress
+    name: str, old: OldContainer, server: OldServer, options: AdoptOptions, progress: Progress, *, platform: str | None
 ) -> rules.DumpChoices:
     containers = Containers(name, None)
-    target = dump.target(containers, old, options.postgres, options.image, progress)
+    target = dump.target(containers, old, options.postgres, options.image, progress, platform=platform)
     volumes = (f"{name}_adopted{number if number > 1 else ''}" for number in count(1))  # --undo keeps its volume
     return rules.DumpChoices(
         postgres=target.postgres,

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 from haop.adoption import application, override
 from haop.adoption.record import Record
 from haop.cluster import Cluster
-from haop.docker import helpers, temporary
+from haop.docker import helpers, libpq, temporary
 from haop.docker.containers import Containers
 from haop.docker.files import packed
 from haop.endpoint import running
@@ -157,6 +157,8 @@ def verify(cluster: Cluster, state: Record, asking: Client, before: Mapping[str,
     after = json.loads(_await_answer(cluster, "db1", endpoint, lambda: asking.ask(host, login, statement)))
     needed = {*re.findall(r"(?m)^([\w.]+) =", cluster.settings())} - spec.parameters.keys()
     needed.add("max_connections")  # raised by `rules.OWN_CONNECTIONS`
+    if "cron.use_background_workers" in needed and "cron.max_running_jobs" not in spec.parameters:
+        needed.add("cron.max_running_jobs")  # pg_cron has a lower default with background workers
     if differences := changed_settings(before, after, needed):
         raise Failed(f"the application would get other settings: {'; '.join(differences)}")
 
@@ -205,7 +207,7 @@ def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], 
         if not found or found["RestartCount"] or not found["State"]["Running"]:
             raise Failed(f"{node} does not start: {_last_lines(containers, containers.id(node))}")
         with suppress(HaopError):  # it is starting; the wait reports one that never answers
-            containers.execute(node, "sh", "-c", _WITHOUT_WRAPPER + _AWAIT_SERVER)
+            containers.execute(node, *libpq.with_only((), ("sh", "-c", _WITHOUT_WRAPPER + _AWAIT_SERVER)))
             return True
         return False
 

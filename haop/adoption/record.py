@@ -64,6 +64,7 @@ class OldContainer:
     published: Mapping[int, tuple[str, int]] = field(default_factory=dict)  # container port to host address and port
     is_public: bool = False  # a port is published beyond loopback
     host_network: bool = False
+    has_health_check: bool = False  # its own, or that of its image
     own_environment: Mapping[str, str] = field(repr=False, default_factory=dict)  # what its image does not set
     memory: int = 0  # its limits; 0: none
     cpus: float = 0.0

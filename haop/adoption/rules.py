@@ -102,7 +102,9 @@ def decide(
     defaults = PLAIN_DEFAULTS | ({"log_lock_waits": "on"} if server.major >= _LOGS_LOCK_WAITS_SINCE else {})
     parameters |= {name: value for name, value in defaults.items() if name not in parameters}
     parameters["max_connections"] = str(max_connections(parameters) + OWN_CONNECTIONS)
-    compose = ComposeSpec(image=dump.image if dump else choices.image or old.image)
+    compose = ComposeSpec(
+        image=dump.image if dump else choices.image or old.image, platform=choices.service.get("platform")
+    )
     first, *more = choices.ports
     volume = dump.volume if dump else taken.volume
     nodes = (NodeSpec("db1", first, volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))

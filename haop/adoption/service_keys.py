@@ -16,7 +16,8 @@ class Fate(StrEnum):
 
 _KEYS = {
     Fate.NODES: """
-        build command cpus deploy dns dns_search env_file environment extra_hosts image mem_limit shm_size volumes""",
+        build command cpus deploy dns dns_search env_file environment extra_hosts image mem_limit platform
+        shm_size volumes""",
     Fate.ENDPOINT: """
         annotations attach container_name depends_on develop domainname expose extends healthcheck hostname init
         label_file labels mac_address networks ports profiles pull_policy pull_refresh_after restart scale
@@ -25,7 +26,7 @@ _KEYS = {
         blkio_config cap_add cap_drop cgroup cgroup_parent configs cpu_count cpu_percent cpu_period cpu_quota
         cpu_rt_period cpu_rt_runtime cpu_shares cpuset credential_spec device_cgroup_rules devices dns_opt
         entrypoint external_links gpus group_add ipc isolation links logging mem_reservation mem_swappiness
-        memswap_limit models oom_kill_disable oom_score_adj pid pids_limit platform post_start pre_stop privileged
+        memswap_limit models oom_kill_disable oom_score_adj pid pids_limit post_start pre_stop privileged
         read_only runtime secrets security_opt storage_opt sysctls tmpfs ulimits uts""",
     Fate.CHECKED: "network_mode user",
     Fate.REFUSED: "provider use_api_socket userns_mode volumes_from",

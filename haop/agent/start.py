@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import sys
 from pathlib import Path
@@ -11,6 +12,9 @@ from haop.agent import data_directory
 
 _NOT_MOUNTED = 72  # haop knows this exit code
 _CONFIG = "/etc/haop/patroni.yml"
+_OF_CLIENTS = re.compile(
+    r"PG(APPNAME|CHANNELBINDING|GSS.*|HOST.*|OPTIONS|PASSWORD|PORT|REQUIRE.*|SERVICE|SSL.*|TARGETSESSIONATTRS)"
+)
 # Not in this interpreter: Patroni's child processes would run the launcher again, as their main module.
 _RUN = "import sys; sys.path[0] = '/etc/haop/haop.zip'; from haop.agent.patroni import main; main()"
 
@@ -26,6 +30,9 @@ def main() -> None:
     if os.getpid() == 1:
         signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a reload must not end a Patroni that is starting
+    # The image may set libpq's variables for its own clients; its PGPASSWORD would break the replication.
+    for name in [*filter(_OF_CLIENTS.fullmatch, os.environ)]:
+        del os.environ[name]
     config = patroni_config()
     _prepare(Path(config["postgresql"]["data_dir"]))
     if config.get("haop", {}).get("fast_failover"):

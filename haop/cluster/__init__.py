@@ -96,6 +96,7 @@ class Cluster:
         service_network = spec.deployment.has_service_network
         surroundings = SidecarContext(
             cluster=spec.name,
+            postgres=spec.postgres,
             nodes=tuple(node.name for node in spec.nodes),
             database=spec.database,
             owner=spec.owner,

@@ -96,10 +96,20 @@ class Compose:
         Raises:
             CommandFailed: with the last lines of its output.
         """
-        builders = {each.image: each.name for each in reversed(services) if each.build and each.image}
-        if names := [name for image, name in builders.items() if not has_image(image)]:
-            with _with_cause(report) as noting:
-                self.run("build", *names, report=noting)
+        builders = {each.image: each for each in reversed(services) if each.build and each.image}
+        missing = [each for image, each in builders.items() if not has_image(image)]
+        if names := [each.name for each in missing if not each.fallback_base]:
+            self._build(names, report)
+        for service in (each for each in missing if each.fallback_base):
+            try:
+                self._build([service.name], report)
+            except CommandFailed:
+                report(f"build {service.name} on {service.fallback_base} instead")
+                self._build([f"--build-arg=BASE={service.fallback_base}", service.name], report)
+
+    def _build(self, arguments: Sequence[str], report: Callable[[str], None]) -> None:
+        with _with_cause(report) as noting:
+            self.run("build", *arguments, report=noting)
 
     def hashes(self) -> dict[str, str]:
         """The hash of each service's configuration, as in the labels of Compose's containers."""
@@ -123,13 +133,14 @@ class Compose:
         return []
 
 
-def pull(image: str, engine: str | None, report: Callable[[str], None]) -> None:
+def pull(image: str, engine: str | None, report: Callable[[str], None], platform: str | None = None) -> None:
     """Pull an image on that engine or the default one, with the logins of the `docker` command.
 
     Raises:
         CommandFailed: with the last lines of its output.
     """
-    watch(("docker", "pull", image), report, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
+    argv = ("docker", "pull", *([f"--platform={platform}"] if platform else []), image)
+    watch(argv, report, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
 
 
 def send(image: str, source: str | None, target: str | None, report: Callable[[str], None]) -> None:
@@ -148,7 +159,7 @@ def pipe(sender: tuple[str, Sequence[str]], receiver: tuple[str, Sequence[str]])
     Raises:
         CommandFailed: the receiver has failed; it must notice an input that is cut short.
     """
-    start = ("docker", "run", "--rm", "--interactive", "--network=none", "--log-driver=none")
+    start = ("docker", "run", "--rm", "--interactive", "--network=none", "--log-driver=none", "--no-healthcheck")
     commands = (shlex.join((start[0], "--host", engine, *start[1:], *rest)) for engine, rest in (sender, receiver))
     watch(("sh", "-c", " | ".join(commands)), lambda _line: None, environment=_environment() | {"DOCKER_CONTEXT": ""})
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from docker.errors import APIError, NotFound
 from docker.types import LogConfig
 
-from haop.docker import temporary
+from haop.docker import libpq, temporary
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import ExecResult, chunks, run_inside, translate_errors
 from haop.errors import DeadlineExceeded, HaopError, Refused
@@ -110,7 +110,8 @@ def run_isolated(
     purpose: str = "restore",
     writable: Mapping[str, str] | None = None,
     network: str = "none",
-    user: str | None = None,
+    user: str = "0",
+    platform: str | None = None,
 ) -> Generator[bytes, None, None]:
     """Run a program and stream its stdout. The container and its data are removed afterwards.
 
@@ -126,7 +127,8 @@ def run_isolated(
         purpose: the end of the container's name.
         writable: writable mounts, from source to target.
         network: the container's network.
-        user: instead of the image's user.
+        user: the program's user, whichever the image declares.
+        platform: that of the nodes; Docker may have the image for several.
 
     Raises:
         HaopError: the program failed; includes its last lines.
@@ -156,6 +158,7 @@ def run_isolated(
             host,
             name=name,
             user=user,
+            platform=platform,
             environment=dict(environment),
             labels={IDENTITY: containers.identity or ""},
             stdin_open=True,  # stdin is closed when haop exits
@@ -213,9 +216,9 @@ def idle(containers: Containers, image: str, purpose: str, network: str) -> Iter
 
 
 def run_in(containers: Containers, container: str, argv: Sequence[str], variables: Mapping[str, str]) -> ExecResult:
-    """Run a program in any container; `docker inspect` does not show these variables."""
+    """Run a client of PostgreSQL in any container; `docker inspect` does not show these variables."""
     with translate_errors(f"run {argv[0]} in a container"):
-        return run_inside(containers.client, container, argv, variables=variables)
+        return run_inside(containers.client, container, libpq.with_only(variables, argv), variables=variables)
 
 
 def is_running(containers: Containers, container: str) -> bool:
@@ -324,7 +327,6 @@ def ensure_folder(containers: Containers, image: str, path: str) -> set[str]:
         volumes_from=None,
         capabilities=("DAC_OVERRIDE",),
         purpose="folder",
-        user="0",
     )
     try:
         return set(b"".join(listing).decode(errors="replace").splitlines())

@@ -77,7 +77,6 @@ def _create(containers: Containers, number: int, image: str, host: Mapping[str, 
         name=f"{containers.project}-{service}-1",
         user=_NOBODY,
         stop_signal="SIGKILL",  # as process 1 it ignores the others, and would delay a shutdown
-        healthcheck={"test": ["NONE"]},
         labels={
             "com.docker.compose.project": containers.project,
             "com.docker.compose.service": service,

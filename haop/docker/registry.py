@@ -40,13 +40,15 @@ def published_digest(client: docker.APIClient, name: str, image: str, engine: st
     """
     repository = parse_repository_tag(name.partition("@")[0])[0]
     with translate_errors(f"inspect the image {name}"):
-        known = client.inspect_image(image)["RepoDigests"] or ()  # type: ignore[no-untyped-call]
+        found = client.inspect_image(image)  # type: ignore[no-untyped-call]
+        known = found["RepoDigests"] or ()
         is_certain = "containerd.snapshotter" not in str(client.info().get("DriverStatus"))
     is_certain = is_certain and not podman_version(client)
     own = (each.partition("@")[2] for each in known if _short(each.partition("@")[0]) == _short(repository))
     if (digest := next(own, None)) and not is_certain:
         try:
-            pull(f"{repository}@{digest}", engine, lambda _: None)
+            platform = "/".join(filter(None, map(found.get, ("Os", "Architecture", "Variant"))))
+            pull(f"{repository}@{digest}", engine, lambda _: None, platform)
         except CommandFailed as error:
             if _is_absent(repository, error.reason):
                 return None

@@ -14,6 +14,10 @@ from haop.docker.engine import translate_errors
 
 NO_PROGRAM = ("none",)  # for a container that only gives access to files, and is never started
 
+# In place of what an image declares for its server. An image that Compose has built has the labels of its service.
+_SETTINGS = {"healthcheck": {"test": ["NONE"]}, "stop_signal": "SIGTERM", "working_dir": "/"}
+_LABELS = {"com.docker.compose.project": "", "com.docker.compose.service": ""}
+
 
 @contextmanager
 def container(
@@ -50,6 +54,7 @@ def create(client: docker.APIClient, image: str, argv: Sequence[str], host: Mapp
     `host` has arguments of the SDK's `create_host_config`, and `settings` those of its `create_container`.
     """
     program, *arguments = argv
+    settings = {**_SETTINGS, **settings, "labels": {**_LABELS, **settings.get("labels", {})}}
     host_config = client.create_host_config(**{"network_mode": "none", **host})
     return str(
         client.create_container(image, arguments, entrypoint=[program], host_config=host_config, **settings)["Id"]

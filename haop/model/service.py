@@ -49,6 +49,7 @@ class Service:
     image: str | None = None
     build: str | None = None  # a folder with a Dockerfile; with an image, that one is built there if it is missing
     arguments: Mapping[str, str] = field(default_factory=dict)  # of the build
+    fallback_base: str | None = None  # the argument BASE of a second attempt, if the build fails
     script: str | None = None  # its entrypoint; None: the image's own
     entrypoint: tuple[str, ...] = ()  # another one than the image's, if there is no script
     command: tuple[str, ...] = ()  # arguments of the entrypoint
@@ -87,6 +88,10 @@ class Service:
     @property
     def has_secrets(self) -> bool:
         return bool(self.secrets) or self.runs_haop
+
+    def is_based_on(self, image: str | None) -> bool:
+        """Whether it runs a script of haop in that image, or has an image that haop builds on it."""
+        return image is not None and image in {self.image if self.script else None, self.arguments.get("BASE")}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,7 +12,7 @@ from haop.errors import CommandFailed, HaopError, HostUnreachable
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME
 from haop.model.config.hosts import TUNNEL
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM
-from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.config.spec import ClusterSpec, node_image, platform_of
 from haop.model.service import Kind, Service, State
 from haop.monitoring.config import notifiers, service_name
 from haop.pooler.config import poolers
@@ -61,7 +61,7 @@ def _provide(cluster: Cluster, services: Mapping[str, Service], purpose: str, pr
         for name, service in services.items():
             containers, image = runtime.containers(name), str(service.image)
             if not containers.has_image(image):
-                compose.pull(image, ssh.engine(spec.hosts.host(spec.host_of(name))), report)
+                compose.pull(image, ssh.engine(spec.hosts.host(spec.host_of(name))), report, platform_of(spec, image))
             if service.volume and service.volume.source:
                 helpers.ensure_folder(containers, image, service.volume.source)
 

@@ -5,6 +5,7 @@ from contextlib import nullcontext, suppress
 
 from haop.cluster import Cluster, command_lock
 from haop.errors import HaopError, HostUnreachable, Refused
+from haop.model.config.spec import platform_of
 from haop.model.service import Service
 from haop.system.progress import Progress
 
@@ -59,4 +60,9 @@ def _get(cluster: Cluster, services: Mapping[str, Service], progress: Progress) 
     with progress.step(f"get the images of {', '.join(services)}") as report:
         runtime.build(services, lambda _title: nullcontext(report))
         for name, service in _without_image(cluster, services).items():
-            pull(str(service.image), ssh.engine(spec.hosts.host(spec.host_of(name))), report)
+            pull(
+                str(service.image),
+                ssh.engine(spec.hosts.host(spec.host_of(name))),
+                report,
+                platform_of(spec, service.image),
+            )

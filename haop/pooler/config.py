@@ -74,11 +74,14 @@ class Pooler(Sidecar):
         if context.voters:  # haop cannot reach its port from another machine, and asks its script to log in
             secrets["application"] = f"{context.owner}\n{context.secrets['DATABASE_PASSWORD']}\n"
         dockerfile = shipped("compose") / "pgbouncer" / "Dockerfile"
+        official = f"postgres:{context.postgres}"
         return Service(
             name=self.name,
             image=built("haop-pgbouncer", dockerfile, base=context.image),
             build="./pgbouncer",
             arguments={"BASE": context.image},
+            # The package sources of an old image may be gone, and the pooler needs only its psql.
+            fallback_base=None if context.image == official else official,
             script="pooler.sh",
             user=_USER,
             reloads=True,

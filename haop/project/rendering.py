@@ -162,7 +162,7 @@ def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> di
     template, files = _environment().get_template("hosts/host.yaml.j2"), {}
     for host, services in by_host.items():
         values = {"cluster": spec.name, "host": host, "compose": spec.compose, "services": list(services.values())}
-        values["mount"] = layout(spec.postgres).mount
+        values |= {"mount": layout(spec.postgres).mount, "image": node_image(spec)}
         files[f"{host}.yaml"] = template.render(values)
         for service in services.values():
             files |= {name: path.read_text(encoding="utf-8") for name, path in service.files.items()}

@@ -36,7 +36,9 @@ class Tag:
     name: str
 
 
-def newest(containers: "Containers", name: str, progress: Progress, *, may_pull: bool) -> Image:
+def newest(
+    containers: "Containers", name: str, progress: Progress, *, may_pull: bool, platform: str | None = None
+) -> Image:
     """Pull an image; a tag that was on this machine keeps its image.
 
     Raises:
@@ -53,15 +55,15 @@ def newest(containers: "Containers", name: str, progress: Progress, *, may_pull:
             return Image(name, before, remark=f"the image {name} came from no registry, so it was not pulled")
     except CommandFailed as error:
         return _not_pulled(name, before, error)
-    return _pulled(containers, name, progress)
+    return _pulled(containers, name, progress, platform)
 
 
-def successor(containers: "Containers", pinned: str, progress: Progress) -> Image:
+def successor(containers: "Containers", pinned: str, progress: Progress, platform: str | None = None) -> Image:
     """For a name with a digest: the image that its tag has in the registry, named with both."""
     from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
     from haop.docker.registry import published_digest, tag_of  # noqa: PLC0415 - the same
 
-    own = newest(containers, pinned, progress, may_pull=False)
+    own = newest(containers, pinned, progress, may_pull=False, platform=platform)
     if not (tag := tag_of(pinned)):
         remark = f"the image {pinned} has no tag, so haop cannot look for a newer one; name it: haop upgrade --image"
         return replace(own, remark=remark)
@@ -70,11 +72,11 @@ def successor(containers: "Containers", pinned: str, progress: Progress) -> Imag
     def pin(image: str) -> None:
         """While it has the tag: with the containerd store an image without a name cannot be found by its digest."""
         if digest := published_digest(containers.client, tag, image, containers.address):
-            pull(f"{tag}@{digest}", containers.address, lambda _: None)
+            pull(f"{tag}@{digest}", containers.address, lambda _: None, platform)
             digests.append(digest)
 
     try:
-        found = _pulled(containers, tag, progress, pin)
+        found = _pulled(containers, tag, progress, platform, pin)
     except Refused as error:
         return replace(own, remark=error.message, failure=error)
     if found.failure or found.id == own.id or not digests:
@@ -89,14 +91,18 @@ def successor(containers: "Containers", pinned: str, progress: Progress) -> Imag
 
 
 def _pulled(
-    containers: "Containers", name: str, progress: Progress, then: Callable[[str], None] = lambda _: None
+    containers: "Containers",
+    name: str,
+    progress: Progress,
+    platform: str | None,
+    then: Callable[[str], None] = lambda _: None,
 ) -> Image:
     from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
 
     before = containers.image_id(name)
     try:
         with progress.step(f"pull {name}") as report:
-            pull(name, containers.address, report)
+            pull(name, containers.address, report, platform)
             then(name)
     except CommandFailed as error:
         return _not_pulled(name, before, error)

@@ -223,10 +223,11 @@ def _choose_image(old: Cluster, new: Cluster, primary: str, progress: Progress, 
 
     name, over_hosts = node_image(new.project.spec), bool(new.project.spec.hosts)
     origin = hosts.source(old, primary, name) if over_hosts else old.runtime.containers(primary)
+    platform = new.project.spec.compose.platform
     if "@" in name and name == node_image(old.project.spec) and may_pull:
-        image = images.successor(origin, name, progress)
+        image = images.successor(origin, name, progress, platform)
     else:
-        image = images.newest(origin, name, progress, may_pull=may_pull)
+        image = images.newest(origin, name, progress, may_pull=may_pull, platform=platform)
     if over_hosts and image.id.removeprefix("sha256:").startswith(name.removeprefix("sha256:")):
         image = replace(image, name=image.own_name)
     new = new if image.name == name else named(image.name)

@@ -29,7 +29,7 @@ serve() {
 # --- The dump and its restore. The new pg_dumpall knows what has changed since the old version.
 
 from_old() {  # program and arguments
-    PGHOST=127.0.0.1 PGPORT=$HAOP_PORT PGUSER=$HAOP_LOGIN \
+    PGHOST=127.0.0.1 PGPORT=$HAOP_PORT PGUSER=$HAOP_LOGIN PGPASSWORD=${HAOP_PASSWORD:-} \
         PGOPTIONS='-c search_path=pg_catalog -c role=none -c standard_conforming_strings=on -c statement_timeout=0 -c idle_in_transaction_session_timeout=0' "$@"
 }
 

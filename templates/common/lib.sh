@@ -1,5 +1,11 @@
 # --- Functions of several scripts.
 
+# An image may set libpq's variables for its own clients. Its PGPASSWORD would take precedence over every password file.
+unset PGAPPNAME PGCHANNELBINDING PGDATESTYLE PGGSSENCMODE PGHOST PGHOSTADDR PGPASSWORD PGPORT PGREQUIREAUTH PGSERVICE PGSSLCERT \
+    PGSSLKEY PGSSLMODE PGSSLNEGOTIATION PGSSLROOTCERT PGTARGETSESSIONATTRS
+# A node keeps these for its server and the image's init scripts.
+if [ "${0##*/}" != node.sh ]; then unset PGCLIENTENCODING PGDATABASE PGTZ PGUSER; fi
+
 # For background loops. Not kill -0: that succeeds for a killed process until its parent has reaped it.
 script_is_running() { [ -e "/proc/$$/exe" ]; }
 

@@ -67,6 +67,7 @@ RUNTIME_KEYS = {
             "image",
             "memory",
             "cpus",
+            "platform",
             "shm_size",
             "init_scripts",
             "volumes",

@@ -244,6 +244,7 @@ def run_on_volume(nodes: PatroniNodes, node: str, script: str) -> str:
         folders={},
         volumes_from=node,
         capabilities=(),
+        user="postgres",
     )
     return b"".join(pieces).decode(errors="replace")
 

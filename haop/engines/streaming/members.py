@@ -333,8 +333,7 @@ def _health_check(spec: ClusterSpec) -> HealthCheck | None:
     A check costs more CPU than an idle server. It cannot be rare, because Docker before 25 delays the first one, too.
     Only the official image is known to have no check of its own, and Compose's `up --wait` fails on a disabled one.
     """
-    image = node_image(spec).removeprefix("docker.io/").removeprefix("library/")
-    is_official = image == "postgres" or image.startswith(("postgres:", "postgres@"))
+    is_official = not spec.compose.custom_image
     if spec.application.service and is_official:  # also on a follower, whose promotion must not outdate the container
         return None
     return HealthCheck(script="health.sh", interval="10s", retries=2, start_period="1h")  # a clone may take long

@@ -12,6 +12,7 @@ from haop.model.values import parse_duration, parse_size
 from haop.model.versions import nearest
 
 _DOCKER_SIZE = re.compile(r"\d+[kmg]b?")
+_PLATFORM = re.compile(r"\w[\w.-]*(/[\w.-]+){0,2}")
 FOLDER = re.compile(r"[^~].*")
 IMAGE = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*")
 
@@ -66,6 +67,7 @@ class ComposeSpec:
     """Settings of the Compose runtime, the same for each node."""
 
     image: str | None = None  # None: postgres:<major>
+    platform: str | None = None  # of that image; None: the machine's
     memory: str | None = None  # the limit; None: the machine's
     cpus: float | None = None
     shm_size: str = "256m"
@@ -81,6 +83,7 @@ class ComposeSpec:
     def from_table(cls, table: Table) -> Self:
         spec = cls(
             image=table.matching("image", IMAGE, "the name of an image such as postgres:17"),
+            platform=table.matching("platform", _PLATFORM, "a platform such as linux/amd64"),
             memory=table.size_text("memory", _DOCKER_SIZE),
             cpus=table.number("cpus"),
             shm_size=table.size_text("shm_size", _DOCKER_SIZE) or "256m",
@@ -89,6 +92,12 @@ class ComposeSpec:
         )
         table.close()
         return spec
+
+    @property
+    def custom_image(self) -> str | None:
+        """The image, unless it is the official one: only that is known to declare no health check, user or folder."""
+        name = (self.image or "postgres").removeprefix("docker.io/").removeprefix("library/")
+        return None if name == "postgres" or name.startswith(("postgres:", "postgres@")) else self.image
 
     @property
     def mounts(self) -> list[tuple[str, str, bool]]:

@@ -24,6 +24,7 @@ class SidecarContext:
     tunnels: bool  # whether endpoints reach the nodes through the tunnels of their hosts
     own_network: bool  # whether the nodes are on a Compose network, not on the host's network
     image: str  # of the nodes
+    postgres: int  # their major version
     database: str
     owner: str
     databases: tuple[str, ...]  # all of haop.toml

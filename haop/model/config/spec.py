@@ -389,6 +389,11 @@ def node_image(spec: ClusterSpec) -> str:
     return spec.compose.image or f"postgres:{spec.postgres}"
 
 
+def platform_of(spec: ClusterSpec, image: str | None) -> str | None:
+    """The platform for which to pull an image; None: the machine's."""
+    return spec.compose.platform if image == node_image(spec) else None
+
+
 def upgrade_hint(found: str, wanted: int) -> str:
     """The end of a hint, if `haop.toml` names a newer version than that of the data.
 

@@ -45,6 +45,5 @@ def take_over(project: Project, image: str) -> None:
         volumes_from=None,
         capabilities=("CHOWN", "DAC_OVERRIDE"),
         purpose="join",
-        user="0",
     ):
         pass

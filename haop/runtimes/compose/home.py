@@ -56,7 +56,7 @@ def refill(project: Project) -> None:
         if not containers.volume_exists(RECORDS_VOLUME):
             return
         if not containers.has_image(image := node_image(project.spec)):
-            client.pull(image)
+            client.pull(image, platform=project.spec.compose.platform)
         functions = (shipped("templates") / "common" / "home.sh").read_text(encoding="utf-8")
         argv = ("sh", "-euc", functions + _REFILL, "refill", bundle.owner_and_mode(Path(project.placement.socket)))
         host = {

@@ -68,7 +68,10 @@ def restore_images(stack: Stack, services: Mapping[str, Service], step: Step) ->
             images.recover(containers, service.image, found["Image"])
             if not containers.has_image(service.image):
                 with step(f"restore the image {service.image}") as report:
-                    stack.compose.run("build" if service.build else "pull", name, report=report)
+                    if service.build:
+                        stack.compose.build([service], containers.has_image, report)
+                    else:
+                        stack.compose.run("pull", name, report=report)
 
 
 def restore_networks(stack: Stack, services: Mapping[str, Service], networks: Sequence[str]) -> None:

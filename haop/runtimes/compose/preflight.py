@@ -145,7 +145,7 @@ def explained(error: HaopError, images: Sequence[str]) -> HaopError:
     return error
 
 
-def pull_missing(containers: "Containers", image: str, step: Step) -> None:
+def pull_missing(containers: "Containers", image: str, step: Step, platform: str | None = None) -> None:
     """Pull an image that this machine lacks.
 
     Raises:
@@ -156,7 +156,7 @@ def pull_missing(containers: "Containers", image: str, step: Step) -> None:
     if not containers.has_image(image):
         with step(f"pull {image}") as report:
             try:
-                pull(image, None, report)
+                pull(image, None, report, platform)
             except HaopError as error:
                 reason, hint = error.reason, f"try it: docker pull {image}"
                 raise PullFailed(f"cannot pull the image {image}: {reason}", hint=hint) from error

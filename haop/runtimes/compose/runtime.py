@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from haop import features
-from haop.docker import images, keepers
+from haop.docker import images, keepers, libpq
 from haop.docker.containers import Containers
 from haop.docker.port_errors import PortNotPublished
 from haop.errors import HaopError
@@ -307,6 +307,7 @@ class ComposeRuntime(Runtime):
             data=self.stack.data,
             node=node,
             folders={self._volume(bundle.STACK_VOLUME) if is_applied else str(self.stack.project.stack): "/etc/haop"},
+            platform=self._spec.compose.platform,
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
@@ -327,7 +328,7 @@ class ComposeRuntime(Runtime):
         )
 
     def check_programs(self, settings: str, step: Step) -> None:
-        preflight.pull_missing(self.stack.containers, node_image(self._spec), step)
+        preflight.pull_missing(self.stack.containers, node_image(self._spec), step, self._spec.compose.platform)
         preflight.check_image(self._spec, self.stack.containers)
         preflight.check_settings(self.stack.containers, node_image(self._spec), settings)
 
@@ -603,11 +604,7 @@ def _psql_argv(
         "--user",
         "postgres",
         container,
-        "sh",
-        "-c",
-        _PSQL_SCRIPT,
-        "psql",
-        *arguments,
+        *libpq.with_only(environment, ("sh", "-c", _PSQL_SCRIPT, "psql", *arguments)),
     )
 
 

@@ -45,6 +45,7 @@ def run_isolated(
     data: PurePosixPath,
     node: str | None,
     folders: Mapping[str, str],
+    platform: str | None,
     writable: Mapping[str, str] | None = None,
 ) -> Generator[bytes, None, None]:
     """Implements `Runtime.run_isolated` with a temporary container, which is removed when the generator is closed.
@@ -57,6 +58,7 @@ def run_isolated(
         data: the data directory of a node.
         node: put `HAOP_PLACE` next to this node's data directory; the service's name: use its container's mounts.
         folders: the mounts with the script and the passwords, from source to target.
+        platform: that of the nodes.
         writable: a mount that has the place of `data`, in place of a node's volume.
     """
     from haop.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
@@ -77,6 +79,7 @@ def run_isolated(
         folders={} if node == service.name else {**folders, service.volume.target: service.volume.target},
         capabilities=service.capabilities,
         writable=writable,
+        platform=platform,
     )
 
 
@@ -124,5 +127,5 @@ def run_job(
         purpose=job.name,
         writable={spec.node(node).volume or f"{spec.name}_{node}": _VOLUME, **({shared: _SHARED} if shared else {})},
         network=network if job.has_network else "none",
-        user="0",
+        platform=spec.compose.platform,
     )

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from haop.docker import libpq
 from haop.docker.containers import Containers
 from haop.docker.engine import run_inside, translate_errors
 from haop.errors import HaopError
@@ -35,7 +36,13 @@ def accepts_session(containers: Containers, network: str, name: str, host: str, 
         argv = ("sh", "-c", _SCRIPT, "sh", host, address)
         try:
             with translate_errors(f"run psql in {asker}"):
-                done = run_inside(containers.client, containers.id(asker), argv, user="postgres", seconds=_EXEC_SECONDS)
+                done = run_inside(
+                    containers.client,
+                    containers.id(asker),
+                    libpq.with_only((), argv),
+                    user="postgres",
+                    seconds=_EXEC_SECONDS,
+                )
         except HaopError as error:
             problem = error.message
             continue

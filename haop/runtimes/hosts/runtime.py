@@ -259,6 +259,7 @@ class HostsRuntime(Runtime):
             data=PurePosixPath(layout(self._spec.postgres).data),
             node=node,
             folders={**folders, **secrets},
+            platform=self._spec.compose.platform,
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:

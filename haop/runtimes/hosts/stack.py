@@ -134,7 +134,7 @@ class HostStack:
         built = {each.image for each in services.values() if each.image and base in each.arguments.values()}
         if not all(map(self.containers.has_image, built)):
             if not self.containers.has_image(base):
-                pull(base, ssh.engine(self.host), report)
+                pull(base, ssh.engine(self.host), report, self._project.spec.compose.platform)
             preflight.check_base(self._project.spec, self.containers)
         for device in {device for each in services.values() for device in each.devices}:
             image = next(filter(self.containers.has_image, built), base)

@@ -43,7 +43,7 @@ def run(
         helpers.write_volume(stack.containers, image, secrets, [packed(files, 0, 0o444)])
         yield from scripts.run_isolated(
             stack.containers, service, arguments, report, data=data, node=None, folders=folders,
-            writable={copy: paths.mount},
+            writable={copy: paths.mount}, platform=spec.compose.platform,
         )  # fmt: skip
         report(f"haop: send the copy to {node}")
         found = target.containers.inspect(node)
