@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 from haop.backup import from_backup, restore
 from haop.backup.recovery import Recovery
-from haop.check import damage
 from haop.cluster import Cluster
 from haop.operations import placement, rejoin, up
 from haop.operations.status import Assessment
@@ -55,7 +54,6 @@ def plan_rebuild(cluster: Cluster, node: str, *, with_backup: bool) -> str:
 
 def rebuild(cluster: Cluster, node: str, operator: Operator, *, with_backup: bool) -> str:
     """Clone a node again, from the newest backup if that is wanted; returns what was done."""
-    damage.require_other_copy(cluster, node, operator)
     state = f"unless it is a standby again, {node} still has its old data: haop status"
     with on_interrupt(operator.caution, lambda: state):
         return rejoin.rebuild(cluster, node, operator, seed=restore.seed_standby if with_backup else None)

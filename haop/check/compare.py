@@ -124,6 +124,7 @@ class TableComparison:
         self._links: dict[str, BoundedConnection] = {}
         self._locker: BoundedConnection | None = None
         self._lost: dict[str, str] = {}  # nodes that stopped answering or replaying, and why
+        self.disconnected: set[str] = set()  # nodes that ended the connection while they read a table
         self._late = 0  # attempts in a row with a late standby
         self._pool = ThreadPoolExecutor(max_workers=len(endpoints), thread_name_prefix="compare")
 
@@ -224,7 +225,7 @@ class TableComparison:
         try:
             self._locker.execute(_schema_lock_sql(group))
             _require_unchanged(group, list_tables(self._locker, group))
-            self._locker.execute(_write_lock_sql(group))
+            self._locker.execute(_write_lock_sql(group, has_standbys=bool(self._standbys())))
             yield
             self._locker.execute("ROLLBACK")
         except BaseException:
@@ -315,6 +316,8 @@ class TableComparison:
         try:
             return read(link, group, contents=self._contents)
         except psycopg.Error as error:
+            if link.closed:
+                self.disconnected.add(node)
             return (classify(error, primary=node == self._primary),) * len(group)
         finally:
             link.answer_seconds = ANSWER_SECONDS
@@ -409,9 +412,9 @@ def _require_unchanged(before: Sequence[TableName], now: Sequence[TableName]) ->
         raise _Changed
 
 
-def _write_lock_sql(group: Sequence[TableName]) -> sql.Composed:
-    """SQL that sets the savepoint `written`, and then blocks writers too."""
-    if group[0].materialized:
+def _write_lock_sql(group: Sequence[TableName], *, has_standbys: bool) -> sql.Composed:
+    """SQL that sets the savepoint `written`, and then blocks writers too, if several snapshots have to agree."""
+    if group[0].materialized or not has_standbys:
         return sql.SQL("SAVEPOINT written").format()
     return sql.SQL("SAVEPOINT written; LOCK TABLE {} IN SHARE MODE{}").format(_table_list(group), _nowait(group))
 

@@ -24,7 +24,9 @@ def hint(primary: str, readings: Sequence[Reading], *, has_backups: bool) -> str
         return None
     if unknown := next((each for each in damaged if primary in each.nodes(NotRead)), None):
         return f"rebuild no node yet: {unknown.title} was not read on {primary}; try again: haop check"
-    steps = [*_steps(primary, damaged), *(["haop backup --full"] if has_backups else []), "haop check --contents"]
+    # Only a test that passes ends the finding backup-untested, and releases the WAL that is held for it.
+    backup = ["haop backup --full", Hint("haop drill restore", "drill")] if has_backups else []
+    steps = [*_steps(primary, damaged), "haop check --contents", *backup]
     nodes = " and ".join(sorted({node for each in damaged for node in each.nodes(Unreadable)}))
     text = f"the files of {nodes} are damaged, and another node can read each table; run in this order: "
     return Hint(text + "; ".join(steps), includes=steps)
@@ -76,7 +78,10 @@ def _without_good_copy(reading: Reading, *, has_backups: bool) -> str:
         f"haop restore --latest --database {quote(reading.database)} --table {quote(table.quoted)}", "restore"
     )
     return Hint(
-        f"{problem}; get it from the backups: {restore}; if they are damaged, too: {_EXPLAIN}", includes=[restore]
+        f"{problem}; get it from the backups: {restore}; if they are damaged, too: {_EXPLAIN}; "
+        "after the repair: haop backup --full; haop drill restore",
+        "drill",
+        includes=[restore],
     )
 
 

@@ -135,7 +135,10 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
         raise Refused(f"{own.peer} has no primary that could be cloned", hint="see why: haop status")
     if contact.own.position and contact.own.position.system != contact.theirs.position.system:
         raise Refused(f"{own.peer} has another database than this machine", hint="see what to do: haop status")
-    return f"clone {own.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept"
+    return (
+        f"clone {own.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept; "
+        f"run haop check on {own.peer} first: if a table is damaged there, {node} may have the only good copy"
+    )
 
 
 def stop_resting(cluster: Cluster, *, sidecars_only: bool = False) -> None:

@@ -15,7 +15,7 @@ from tests.support import Quiet
 
 
 @pytest.mark.runtimes("local", "hosts")
-def test_hint_repairs_nodes_with_damage_in_different_tables(folder, runtime, haop):
+def test_hint_repairs_nodes_with_damage_in_different_tables(folder, runtime, haop, caplog):
     with support.running(support.make_project(folder / "shop", runtime=runtime)) as shop:
         run = partial(haop, "-C", str(shop.project.root))
         primary, standby = support.primary_of(shop), support.standby_of(shop)
@@ -52,3 +52,31 @@ def test_hint_repairs_nodes_with_damage_in_different_tables(folder, runtime, hao
             counts = 'SELECT (SELECT count(*) FROM orders), (SELECT count(*) FROM "Sums")'
             assert support.sql(shop, node, counts, database="shop") == [(1000, 1000)]
             assert support.sql(shop, node, "SELECT sum(length(v)) FROM pages") == [(20 * 500 * 72,)]
+
+        rebuild_keeps_rows_of_zeroed_pages(shop, run, caplog)
+
+
+def rebuild_keeps_rows_of_zeroed_pages(shop, run, caplog):
+    primary, standby = support.primary_of(shop), support.standby_of(shop)
+    zero = f'dd if=/dev/zero of="$PGDATA/{file_of(shop, "orders")}" bs=8192 seek=3 count=1 conv=notrunc 2>&1'
+    change_files(shop, {primary: [zero]})
+    assert "read all tables" in run("rebuild", standby, "--dry-run").out
+    done = run("rebuild", standby, "--yes")
+    assert (done.code, f"{standby} has more rows in public.orders of shop" in done.err) == (2, True), done
+    assert f"haop rebuild {standby} --accept-loss" in done.err
+    assert support.sql(shop, standby, "SELECT count(*) FROM orders", database="shop") == [(1000,)]
+    done = run("rebuild", standby, "--yes", "--accept-loss")
+    assert (done.code, "tables" in done.out + done.err) == (0, False), done
+
+    with support.connect(shop, primary, replace(shop.accounts.admin, database="shop")) as migration:
+        migration.execute("BEGIN; LOCK TABLE orders IN EXCLUSIVE MODE")
+        warning = f"public.orders of shop was not read on {primary}"
+        done = run("rebuild", standby, "--yes")
+        assert (done.code, warning in done.err) == (0, True), done
+        shop.runtime.stop(standby)
+        assert (run("check").code, warning in caplog.text) == (5, True)
+
+    if shop.runtime.data:  # Patroni rebuilds only a node that runs
+        support.run_shell_on_node(shop, standby, 'rm -r "${PGDATA:?}"/*')
+        done = run("rebuild", standby, "--dry-run")
+        assert (done.code, "read all tables" in done.out) == (0, False), done

@@ -154,3 +154,9 @@ def test_hint_replaces_no_node_while_the_good_copy_is_unknown(tables: str) -> No
 
 def test_internal_error_of_all_nodes_is_no_damage() -> None:
     assert hint_for("!! oo o?") is None
+
+
+@pytest.mark.parametrize("standby", "ox")
+def test_repair_ends_with_a_tested_backup(standby: str) -> None:
+    hint = repair.hint("db1", [reading("t", db1=ANSWERS["x"], db2=ANSWERS[standby])], has_backups=True)
+    assert hint.endswith("haop backup --full; haop drill restore")

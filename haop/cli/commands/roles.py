@@ -166,6 +166,9 @@ def rebuild(
     from_backup: Annotated[
         bool, typer.Option("--from-backup", help="Copy the newest backup; the primary sends only what is newer.")
     ] = False,
+    accept_loss: Annotated[
+        bool, typer.Option("--accept-loss", help="Do not read the tables first; the only good copy of one may be lost.")
+    ] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
@@ -176,8 +179,12 @@ def rebuild(
     or a disk error. The old data are deleted only after the clone is complete, so the disk needs space for both. If the
     clone fails, the node keeps its old data. WAL that only this node has is kept in .haop/salvage/.
 
+    If the node has data, haop first reads all tables of the primary, and compares them with the node if it streams.
+    It refuses to delete what may be the only good copy of a table. A follower does not check its source.
+
     \b
-    Exit codes: 0 the node is streaming, 1 failed, 2 refused (the node is the primary; not confirmed), 4 no primary.
+    Exit codes: 0 the node is streaming; 1 failed; 2 refused: the node is the primary, may have the only good copy,
+    or you did not confirm; 4 no primary.
 
     \b
     Examples:
@@ -185,6 +192,7 @@ def rebuild(
       haop rebuild db2 --yes
       haop rebuild db2 --from-backup   if a copy of the primary would cost too much
     """
+    from haop.check import damage
     from haop.cli.output import roles as results
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}")
@@ -193,8 +201,12 @@ def rebuild(
     else:
         from haop.backup.request import plan_rebuild, rebuild
     plan, decision, terminal = plan_rebuild(cluster, node, with_backup=from_backup), None, Terminal(yes)
+    if reads := not (accept_loss or cluster.project.spec.follows) and damage.has_data(cluster, node):
+        plan += "; first read all tables of the primary to find damage (--accept-loss skips that)"
     if not dry_run:
         terminal.confirm(f"{_sentence(plan)}. Continue?")
+        if reads:
+            damage.require_other_copy(cluster, node, terminal)
         decision = rebuild(cluster, node, terminal, with_backup=from_backup)
     show(results.standby("haop.rebuild/1", node, plan, decision, done=not dry_run), as_json)
 
