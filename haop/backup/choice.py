@@ -151,7 +151,8 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
     if not backups or beyond or (target.time and target.time > now):
         raise _unreachable_error(title, repository)
     if not target.is_test and backups[0].suspect:
-        backups = tuple(sorted(backups, key=lambda each: not each.passed or repository.is_standalone(each)))
+        sound = next((each for each in backups if not each.suspect and not repository.is_standalone(each)), None)
+        backups = tuple(sorted(backups, key=lambda each: each is not sound))
     return Route(title=title, history=history, backups=backups, time=target.time, lsn=lsn)
 
 

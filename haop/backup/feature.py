@@ -245,12 +245,14 @@ def assess(
             message=f"the backups are not copied to the offsite store: {found.offsite_error or 'no answer'}; {last}",
             hint="see when it began: haop logs --node offsite",
         )
+    held = found.held_backup and f"; all WAL since backup {found.held_backup} is held until the disk runs low"
     if found.unsound_backup:
+        unsound, error = f"backup {found.unsound_backup}", found.test_error or ""  # a later test may have lacked space
         yield Finding(
             code="backup-untested",
             severity=Severity.ERROR,
             node=Archive.name,
-            message=f"a restore test found damaged data: {found.test_error or f'backup {found.unsound_backup}'}",
+            message=f"a restore test found damaged data: {error if error.startswith(unsound) else unsound}{held}",
             hint=Hint(
                 "find and repair the damaged node: haop check --contents; then: haop backup --full; haop drill restore",
                 "drill",
@@ -261,7 +263,7 @@ def assess(
             code="backup-untested",
             severity=Severity.ERROR,
             node=Archive.name,
-            message=f"a backup could not be restored for a test: {found.test_error}",
+            message=f"a backup could not be restored for a test: {found.test_error}{held}",
             hint="see what is damaged: haop backup verify; take a new one: haop backup --full",
         )
     if has_primary and found.current and now - found.current > _MAX_ARCHIVE_DELAY:

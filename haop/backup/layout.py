@@ -34,6 +34,7 @@ _ENTRIES = {
     "untried": _Entry.HISTORY,  # why the last restore test has failed
     "tried": _Entry.HISTORY | _Entry.EARLY,  # the backup of the last restore test or drill that has passed
     "unsound": _Entry.HISTORY | _Entry.EARLY,  # the backup in which a later one has found damaged data; else empty
+    "suspect": _Entry.HISTORY | _Entry.EARLY,  # backups that may have damaged data, although a later one has passed
     "scheduled": _Entry.HISTORY,  # its time is that of the last scheduled backup
     "README.txt": _Entry.HISTORY | _Entry.EARLY,
     "offsite.begun": _Entry.HISTORY,  # there is an offsite copy, so backup.sh records what it moves and removes

@@ -37,6 +37,7 @@ _HEALTH_TEXTS = {  # with the text field of `Health` that has the rest of the li
     "failed": "backup_error",
     "untried": "test_error",
     "unsound": "unsound_backup",
+    "held": "held_backup",
     "elsewhere": "offsite_backup",
     "conflict": "conflict",
 }
@@ -132,7 +133,7 @@ class Backup:
     kept: bool = False  # never removed
     drilled: bool = False  # the last backup that a drill restored; never removed
     passed: bool = False  # the last backup that passed a restore test or a drill; never removed
-    suspect: bool = False  # a test has found damaged data since, and this backup is newer than the one that passed
+    suspect: bool = False  # a test has found damaged data in it, or in another between the same two passed tests
     intact: bool = True  # no known damage in it or its parents
 
     @property
@@ -189,6 +190,7 @@ class Health:
     offsite_error_since: datetime | None = None
     test_error: str | None = None  # why the last restore test failed
     unsound_backup: str | None = None  # a test has found damaged data in it, and none has passed since
+    held_backup: str = ""  # tests fail, so all WAL after this backup is kept
     backup_error: str | None = None  # why the last scheduled backup has failed
     free_bytes: int | None = None  # of the disk
     free_share: float | None = None
@@ -512,6 +514,7 @@ def _backups(
     found: dict[str, Backup] = {}
     ordered, tried = _in_order(texts, contents), "".join(texts.get("tried", ()))
     has_passed = any(each.id == tried for each in ordered)
+    suspects = {*texts.get("suspect", ()), *texts.get("unsound", ())}
     for backup in ordered:
         name, sizes = backup.id, contents[backup.id]
         with suppress(ValueError):
@@ -526,7 +529,7 @@ def _backups(
                 kept=f"backups/{name}.keep" in texts,
                 drilled=name in texts.get("drilled", ()),
                 passed=name == tried,
-                suspect=bool(texts.get("unsound")) and (tried in found or not has_passed),
+                suspect=name in suspects or (bool(texts.get("unsound")) and (tried in found or not has_passed)),
                 intact=unmarked and has_parent and bool(sizes.keys() - {"/backup_manifest", "/checksums"}),
             )
     return tuple(found.values()), tuple(sorted(contents.keys() - found.keys()))

@@ -1,9 +1,11 @@
 # --- The check of a restored copy, for the restore test and the drill. It changes the copy, which is deleted afterwards.
 
 # Prints "whole" or "damaged", and the rows of the query. Each step that begins with "damage: " names a table or an index.
+# Fails if a check could not run, and no other has found damage.
 audit() {  # DATABASE QUERY
     options=$PGOPTIONS
     PGOPTIONS="$PGOPTIONS -c zero_damaged_pages=off -c ignore_checksum_failure=off ${login_triggers:+-c event_triggers=off}"
+    PGOPTIONS="$PGOPTIONS -c log_error_verbosity=verbose -c log_min_messages=warning -c lc_messages=C"  # see shows_damage
     query_as_reader "$@" >"$private/rows"
     maintain_copy -c "UPDATE pg_database SET datallowconn = true WHERE NOT datallowconn AND datname <> 'template0'"
     roll_back_prepared
@@ -11,20 +13,38 @@ audit() {  # DATABASE QUERY
 SELECT regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g')
     FROM pg_database WHERE datallowconn AND datconnlimit <> -2  -- half dropped
 SQL
-    verdict=whole
-    if ! "${bin}pg_amcheck" --host "$private" --username postgres --no-password --all --install-missing >"$private/checked"; then
+    verdict=whole unchecked=''
+    if finds_damage "${bin}pg_amcheck" --host "$private" --username postgres --no-password --all --install-missing; then
         progress "damage: pg_amcheck rejects $(awk -F '"' 'NR == 1 { name = $1 $2 } END { print name ? name : "the copy" }' "$private/checked" | tr -c '\n -~' '?')"
         verdict=damaged
     fi
+    read_values_sql >"$private/values.sql"
     while read -r address; do
-        if ! read_tables "postgresql:///$address" >"$private/read"; then
-            unreadable=$(sed -n 's/^table //p' "$private/read" | tail -n 1)
+        if finds_damage psql_in_copy -d "postgresql:///$address" <"$private/values.sql"; then
+            unreadable=$(sed -n 's/^table //p' "$private/checked" | tail -n 1)
             progress "damage: ${unreadable:-a database} cannot be read"
             verdict=damaged
         fi
     done <"$private/databases"
+    if [ "$verdict" = whole ] && [ "$unchecked" ]; then refuse "the copy could not be checked: $unchecked"; fi
     echo "$verdict"
     cat "$private/rows"
+}
+
+finds_damage() {  # a command, whose output goes to the file "checked". Sets unchecked if it fails for another reason
+    logged=$(wc -l <"$private/log")
+    if "$@" >"$private/checked" 2>"$private/why"; then return 1; fi
+    cat "$private/why" >&2
+    if shows_damage || { sleep 1 && shows_damage; }; then return 0; fi  # a client notices a crash before the server logs it
+    unchecked=${unchecked:-$(error_of "$(cat "$private/checked" "$private/why")" | tr -c '\n -~' '?')}
+    return 1
+}
+
+# pg_amcheck has one exit code for corruption and for a failed query, so the SQLSTATE in the server's log decides: corruption,
+# an invalid value, or a missing data file. A crash counts too, but not signal 9 (no memory), nor signal 6 alone (a full disk).
+shows_damage() {
+    grep -q '^heap table .*", block [0-9]' "$private/checked" || tail -n "+$((logged + 1))" "$private/log" |
+        grep -qE '(ERROR|FATAL|PANIC):  (XX...:|22...:|58P01: could not (open file|access status))|terminated by signal (4|7|8|11):|stack smashing|(free|malloc)[(][)]: '
 }
 
 query_as_reader() {  # DATABASE QUERY
@@ -38,22 +58,4 @@ SQL
     (PGOPTIONS=$options as_owner -c "$2")
 }
 
-# pg_amcheck checks pages and rows, but neither decompresses nor decodes a value. Prints each table's name before reading it.
-read_tables() {  # a database's address
-    psql_in_copy -d "$1" <<'SQL'
-SET client_encoding = SQL_ASCII;  -- a name need not be valid text
-SET jit = off;
--- The planner would run the users' functions in constraints, indexes and statistics.
-SET constraint_exclusion = off;
-UPDATE pg_class SET relhasindex = false WHERE relhasindex AND relkind IN ('r', 'm') AND oid >= 16384;
-DELETE FROM pg_statistic_ext;
--- Only built-in types are decoded, and not bytea, whose text may exceed 1 GB. Comparing a value decompresses it.
-SELECT format('SELECT %L', regexp_replace(format('table %s of %I', oid::regclass, current_database()), '[^ -~]', '?', 'g')),
-    format('SELECT count(*)%s FROM ONLY %s', (
-        SELECT string_agg(format(CASE WHEN atttypid < 16384 AND atttypid <> 'bytea'::regtype
-            THEN ', count(concat(%I))' ELSE ', count(record_image_eq(ROW(%1$I), ROW(%1$I)))' END, attname), '')
-        FROM pg_attribute WHERE attrelid = oid AND attlen = -1 AND NOT attisdropped AND attgenerated <> 'v'
-    ), oid::regclass)
-    FROM pg_class WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p' \gexec
-SQL
-}
+{% include 'common/read_values.sh' %}

@@ -161,7 +161,7 @@ has_wal() {  # timeline, LSN, seconds since 1970
 
 copy_metadata() {
     rclone copy "$repository" "$here" --max-depth 1 </dev/null \
-        --include '/{README.txt,segment_size,points,undone,drilled,tried,unsound,version,ended,system_identifier}'
+        --include '/{README.txt,segment_size,points,undone,drilled,tried,unsound,suspect,version,ended,system_identifier}'
 }
 
 copy_backups() {

@@ -49,7 +49,7 @@ download() {  # a folder, in which the files get their names
     done <"$state/wanted"
 }
 
-small='(^|/)(writer|points|undone|drilled|tried|unsound|segment_size|version|ended|README[.]txt)$|[.](info|keep|left|history[.]gz)$'
+small='(^|/)(writer|points|undone|drilled|tried|unsound|suspect|segment_size|version|ended|README[.]txt)$|[.](info|keep|left|history[.]gz)$'
 
 objects_of_line() {  # a line's name: prints its entries of $state/objects. Sets prefix
     if [ "$1" = original ]; then prefix=; else prefix=lines/$1/; fi
@@ -165,5 +165,5 @@ discard() {
         refuse "$repository has backups or WAL: to restore from the offsite store, name an empty folder"
     fi
     cd "$repository"
-    rm -rf backups wal abandoned points undone drilled tried unsound damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
+    rm -rf backups wal abandoned points undone drilled tried unsound suspect damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
 }

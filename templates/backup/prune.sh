@@ -2,14 +2,14 @@
 
 # Prints each backup, the newest first, with its retention:
 #   window   kept with all later WAL: the backups of the last HAOP_KEEP seconds and the last one before, so that any point
-#            in that time can be restored; the HAOP_MINIMUM newest; while restore tests fail, the last that has passed one;
-#            and their parents
+#            in that time can be restored; the HAOP_MINIMUM newest; while restore tests fail, the last that has passed one,
+#            unless the disk is low; and their parents
 #   alone    kept with only the WAL that makes it consistent: marked by an operator, or the last that has passed a drill or a
 #            restore test, or the parent of such a backup
 #   doomed   expired
 retention() {
     tried=$(cat "$repository/tried" 2>/dev/null || true) fallback=''
-    if tests_fail; then fallback=$(restorable_backups | grep -xF -e "$tried" || true); fi
+    if ! disk_is_low; then fallback=$(held_backup); fi
     list_backups | awk -v since="$(timestamp_ago "$HAOP_KEEP")" -v now="$(timestamp_ago 0)" -v minimum="$HAOP_MINIMUM" \
         -v drilled="$(cat "$repository/drilled" 2>/dev/null)" -v tried="$tried" -v fallback="$fallback" '
         { id[NR] = $1; parent[$1] = $2; usable[$1] = $9 == "yes"; wal[$1] = $4 " " $5 }
@@ -31,6 +31,12 @@ retention() {
         }'
 }
 
+disk_is_low() { df -Pk "$repository" | awk 'NR == 2 { low = $4 < $2 / 10 } END { exit !low }'; }
+
+prune_unattended() {  # HAOP_KEEP; only warnings reach the service's log
+    HAOP_KEEP=$1 sh "$0" prune 2>&1 | grep ' WARNING: ' || true
+}
+
 # Prints HAOP_KEEP, extended so that a time without backups counts as two days at most. A schedule takes a backup each day, so
 # a longer time may be a jump of the clock, which would expire all backups at once.
 keep_for_schedule() {
@@ -50,6 +56,7 @@ prune() {
     lock_backups || refuse 'another backup is running, or backups are being removed'
     exec 8<"$backups"
     if type flock >/dev/null 2>&1 && ! flock -n 8; then refuse 'a restore is reading the backups'; fi
+    held=$(held_backup)
     fates=$(retention)
     printf '%s\n' "$fates" | while read -r id fate _; do  # the newest first, so a backup is deleted before its parent
         if [ "$fate" != doomed ]; then continue; fi
@@ -59,6 +66,9 @@ prune() {
         echo "$id"
     done
     prune_wal
+    if [ "$held" ] && tests_fail && [ -z "$(held_backup)" ]; then
+        log_line WARNING "the disk is low: removed expired WAL after backup $held, the last that passed a restore test; that backup stays" >&2
+    fi
     oldest=$(printf '%s\n' "$fates" | awk '$2 == "window" { print $1 }' | sort | head -n 1)
     names_before "$oldest" | while read -r file; do rm -f "$file"; done
     if [ -f "$repository/points" ]; then

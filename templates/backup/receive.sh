@@ -177,7 +177,7 @@ tend() {  # every ten seconds
     if [ -f "$conflict" ]; then return; fi
     compare_received
     if ! is_current; then
-        if df -Pk "$repository" | awk 'NR == 2 { exit !($4 < $2 / 50) }'; then sh "$0" prune >/dev/null 2>&1 || true; fi  # the disk is full
+        if df -Pk "$repository" | awk 'NR == 2 { exit !($4 < $2 / 50) }'; then prune_unattended "$HAOP_KEEP"; fi  # the disk is full
         return
     fi
     if ! is_recent "$repository/slots" 5; then

@@ -156,6 +156,7 @@ health() {
     echo "restorable $(newest_restorable)"
     if [ -e "$repository/anew" ] && [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi
     for name in failed untried unsound; do print_labelled "$name" "$repository/$name"; done
+    if tests_fail; then echo "held $(held_backup)"; fi
     print_labelled conflict "$conflict"
     for folder in "$repository"/displaced/*; do if [ -d "$folder" ]; then echo "displaced ${folder##*/}"; fi; done
     print_labelled copied "$repository/offsite.copied"

@@ -59,7 +59,12 @@ manifest_field() {  # name; the manifest has one WAL range for each timeline, th
 base_backup() {  # target_session_attrs, further options
     waits=$(maintenance_psql "$(conninfo "$1" "$HAOP_MONITOR_USER")" \
         -c "SELECT mode = 'always' OR (mode = 'on' AND NOT pg_is_in_recovery()) FROM current_setting('archive_mode') AS mode") || true
-    if [ "$waits" = t ] && copy_server "$@" --wal-method fetch; then return; fi
+    if [ "$waits" = t ]; then
+        if complaint=$(copy_server "$@" --wal-method fetch 2>&1); then return; fi
+        printf '%s\n' "$complaint" >&2
+        # The server names the removed segment, in whatever language it speaks.
+        printf '%s\n' "$complaint" | grep -qwE '[0-9A-F]{24}|could not find any WAL files' || return 1
+    fi
     copy_server "$@" --wal-method none
 }
 
@@ -120,7 +125,11 @@ run_schedule() {
         ! lock_backups; then return; fi
     kind=$(due_backup)
     touch "$repository/checked"
-    if [ -z "$kind" ]; then return; fi
+    if [ "$kind" ]; then take_scheduled; elif ! { tests_fail && disk_is_low && [ "$(held_backup)" ]; }; then return 0; fi
+    (export HAOP_LOCKED=yes; prune_unattended "$(keep_for_schedule)")  # also if the disk is full
+}
+
+take_scheduled() {
     log_line LOG "take a scheduled backup ($kind)"
     if output=$(HAOP_LOCKED=yes nice -n 10 sh "$0" take "$kind" 2>&1); then
         log_line LOG "took backup $(printf '%s\n' "$output" | grep -v '^[.]$' | tail -n 1 | cut -d ' ' -f 1)"
@@ -130,7 +139,6 @@ run_schedule() {
         log_line ERROR "the scheduled backup failed: $why"
         printf '%s\n' "$why" | write_file "$repository/failed" || true
     fi
-    HAOP_LOCKED=yes HAOP_KEEP=$(keep_for_schedule) sh "$0" prune >/dev/null 2>&1 || true  # also if the disk is full
 }
 
 error_of() {  # the output of a failed program: prints its error, else its last line

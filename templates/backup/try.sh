@@ -21,17 +21,38 @@ try() {
 }
 
 record_passed() {  # ID
+    if [ -s "$repository/unsound" ] || [ -s "$repository/suspect" ]; then
+        suspect_backups | awk -v passed="$1" '$1 != passed' | write_file "$repository/suspect"
+    fi
     echo "$1" | write_file "$repository/tried"
     # Emptied, because the offsite store would keep a file that is deleted here.
     if [ -s "$repository/unsound" ]; then write_file "$repository/unsound" </dev/null; fi
     rm -f "$repository/untried"
 }
 
+# Those of the file "suspect"; and after a test has found damage, its backup and all since the last that passed.
+suspect_backups() {
+    list_backups | awk -v tried="$(cat "$repository/tried" 2>/dev/null)" -v unsound="$(cat "$repository/unsound" 2>/dev/null)" \
+        -v file="$repository/suspect" '
+        BEGIN { while ((getline name <file) > 0) known[name] = 1 }
+        { id[NR] = $1 }
+        $1 == tried { passed = NR }
+        END { for (at = 1; at <= NR; at++) if (known[id[at]] || id[at] == unsound || (unsound != "" && at > passed + 0)) print id[at] }'
+}
+
 drilled() { echo "$1" | write_file "$repository/drilled" && record_passed "$1"; }  # ID
 unsound() { echo "$1" | write_file "$repository/unsound"; }  # ID
 
 # A test that lacked space says nothing about the backups, and keeping more WAL for it would fill the disk.
-tests_fail() { [ -s "$repository/unsound" ] || grep -qsv '^backup [0-9TZ]*: it needs ' "$repository/untried"; }
+tests_fail() {
+    if [ -s "$repository/unsound" ]; then return; fi
+    [ -s "$repository/untried" ] && [ "$HAOP_TRY" != 0 ] && [ "$HAOP_TIMES" ] &&
+        ! grep -qE ' needs [0-9]+ MiB|the disk of .* is full|no room for|No space left' "$repository/untried"
+}
+
+held_backup() {  # while tests fail: the last backup that passed, if all later WAL is there
+    if tests_fail; then restorable_backups | grep -xF -e "$(cat "$repository/tried" 2>/dev/null)" || true; fi
+}
 
 is_time_to_try() {  # in the night, when the schedule has just taken a backup
     [ "$HAOP_TRY" != 0 ] && is_recent "$repository/scheduled" 60 &&

@@ -46,6 +46,17 @@ def test_backup_does_not_wait_for_a_failing_archive_command(shop):
     query(shop, "DROP TABLE indexed")
 
 
+def test_check_that_cannot_run_is_no_damage(shop):
+    name_of_amcheck = "FUNCTION pg_catalog.bt_index_check(regclass)"
+    query(shop, f"CREATE {name_of_amcheck} RETURNS void LANGUAGE sql AS ''")
+    take_backup(shop, full=True)
+    with pytest.raises(HaopError):
+        BackupService.of(shop).run("try")
+    query(shop, f"DROP {name_of_amcheck}")
+    health = BackupService.of(shop).read().health
+    assert (health.unsound_backup, "could not be checked" in health.test_error) == (None, True), health
+
+
 def test_last_backup_that_passed_is_kept_and_restores_a_table_that_no_node_can_read(shop, haop):
     run, service = partial(haop, "-C", str(shop.project.root)), BackupService.of(shop)
 
@@ -71,7 +82,12 @@ def test_last_backup_that_passed_is_kept_and_restores_a_table_that_no_node_can_r
 
     with pytest.raises(HaopError):
         service.run("try")
-    assert untested() == [f"a restore test found damaged data: backup {newest}: public.pages of shop cannot be read"]
+    assert untested() == [
+        (
+            f"a restore test found damaged data: backup {newest}: public.pages of shop cannot be read; "
+            f"all WAL since backup {chain[-1]} is held until the disk runs low"
+        )
+    ]
     assert run("drill", "restore", "--yes").code == 3
     assert pruned() == [*chain, newest]
 
@@ -84,4 +100,5 @@ def test_last_backup_that_passed_is_kept_and_restores_a_table_that_no_node_can_r
     query(shop, "DROP TABLE public.pages")
     repaired = take_backup(shop, full=True)
     assert run("drill", "restore", "--yes").code == 0
+    assert [each.id for each in service.read().backups if each.suspect] == [newest]
     assert (untested(), pruned()) == ([], [repaired])

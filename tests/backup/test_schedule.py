@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from haop.backup.choice import Target, route
 from haop.backup.repository import parse
 from haop.model.lsn import Lsn
 from tests import support
@@ -26,7 +27,8 @@ class Backups:
         self._environment = {**cluster.services()["backup"].environment, "PATH": os.environ["PATH"]}
         functions = cluster.stack()["backup.sh"].partition("# --- The command.")[0]
         without_server = "confirmed=; require_writer() { :; }; take() { :; }"
-        self._script.write_text(f'{functions}\n{without_server}\neval "$@"\n')
+        disk = 'df() { echo; echo disk 100 - "${FREE:-50}"; }'
+        self._script.write_text(f'{functions}\n{disk}\n{without_server}\neval "$@"\n')
         (self.home / "wal").mkdir()
         (self.home / "offsite.begun").touch()
 
@@ -99,7 +101,12 @@ def test_jump_of_the_clock_does_not_make_the_schedule_prune_the_history(backups,
 
 @pytest.mark.parametrize(
     ("failure", "keeps_later_wal"),
-    [("pg_amcheck found damage", True), ("it needs 9 MiB, and the disk has 1 MiB", False), (None, False)],
+    [
+        ("pg_amcheck found damage", True),
+        ("it needs 9 MiB, and the disk has 1 MiB", False),
+        ("the disk of /backups/trial is full: free some space", False),
+        (None, False),
+    ],
 )
 def test_last_backup_that_passed_stays_with_its_parent_here_and_offsite(backups, failure, keeps_later_wal):
     older = backups.add(31)
@@ -115,3 +122,56 @@ def test_last_backup_that_passed_stays_with_its_parent_here_and_offsite(backups,
     assert segments == ({1, 2} if keeps_later_wal else {1, 2, 4, 6, 7, 8})
     found = backups.read()
     assert found.is_standalone(found.backups[1]) is not keeps_later_wal
+
+
+def test_schedule_gives_up_held_wal_when_the_disk_runs_low(backups):
+    passed, *_, newest = map(backups.add, range(15, 0, -1))
+    backups.run(f"record_passed {passed}; unsound {newest}; prune")
+    assert backups.read().health.held_backup == passed
+    (logged,) = backups.run("export FREE=9; due_backup() { :; }; run_schedule")
+    assert f"removed expired WAL after backup {passed}" in logged
+    found = backups.read()
+    assert (found.backups[0].id, found.is_standalone(found.backups[0]), found.health.held_backup) == (passed, True, "")
+
+
+@pytest.mark.parametrize("tests_off", ["HAOP_TRY=0", "HAOP_TIMES="])
+def test_old_failure_holds_no_wal_when_tests_are_off(backups, tests_off):
+    passed, _, newest = map(backups.add, (30, 11, 1))
+    backups.run(f"record_passed {passed}")
+    (backups.home / "untried").write_text(f"backup {newest}: the recovery failed\n")
+    backups.run(f"{tests_off}; prune")
+    found = backups.read()
+    assert found.is_standalone(found.backups[0])
+
+
+def test_damaged_backups_stay_suspect_after_later_tests_pass(backups):
+    passed, untested, damaged, repaired = map(backups.add, (5, 4, 3, 2))
+    backups.run(f"record_passed {passed}; unsound {damaged}; record_passed {repaired}")
+    backups.run(f"record_passed {backups.add(1)}")
+    found = backups.read()
+    assert [each.id for each in found.backups if each.suspect] == [untested, damaged]
+    assert route(found, Target(time=found.backups[2].ended), datetime.now(UTC)).backups[0].id == passed
+
+
+@pytest.mark.parametrize(
+    ("error", "repeats"),
+    [("requested WAL segment 000000010000000000000003 has already been removed", True), ("checksum error", False)],
+)
+def test_backup_is_repeated_without_wal_only_if_wal_was_removed(backups, error, repeats):
+    server = f'maintenance_psql() {{ echo t; }}; copy_server() {{ [ "$3" = none ] || ! echo {error} >&2; }}'
+    assert backups.run(f"{server}; base_backup any || echo failed") == ([] if repeats else ["failed"])
+
+
+@pytest.mark.parametrize(
+    ("logged", "verdict"),
+    [
+        ("ERROR:  XX002: item order invariant violated", "damaged"),
+        ("LOG:  server process was terminated by signal 11: Segmentation fault", "damaged"),
+        ("LOG:  server process was terminated by signal 9: Killed", "unchecked"),
+        ("ERROR:  53200: out of memory", "unchecked"),
+        ("ERROR:  58P01: could not access file amcheck", "unchecked"),
+    ],
+)
+def test_only_corruption_or_a_crash_counts_as_damage(backups, logged, verdict):
+    tool = f'private=$repository; : >"$private/log"; sleep() {{ :; }}; tool() {{ ! echo "{logged}" >"$private/log"; }}'
+    assert backups.run(f"{tool}; finds_damage tool && echo damaged || echo unchecked") == [verdict]
