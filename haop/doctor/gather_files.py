@@ -15,7 +15,7 @@ from haop.model.finding import Gap
 from haop.project import Project
 
 # The other mounts that cannot be copied have no files of the application: sockets, system paths, shared storage.
-_WITH_FILES = {survey.UNDECLARED, "an anonymous volume", "a single file outside the folder", "a user's home"}
+_WITH_FILES = {survey.UNDECLARED, survey.ANONYMOUS, survey.SINGLE_FILE, limits.HOME}
 
 
 def examine(project: Project) -> tuple[str, ...] | Gap:
@@ -26,7 +26,7 @@ def examine(project: Project) -> tuple[str, ...] | Gap:
         link, copied = link_of(project.spec), places.copied(project)
         if project.spec.follows and not copied:
             return Gap("only the source knows the application's mounts", applies=False)
-        exclude = (*link.exclude, *coverage._their_exclude(project)) if link else ()  # noqa: SLF001 - it has no public name
+        exclude = (*link.exclude, *coverage.their_exclude(project)) if link else ()
         return uncopied(*_mounts(project, lines), copied, exclude)
     except (HaopError, OSError, UnicodeError) as problem:
         return Gap(str(problem))
@@ -58,5 +58,5 @@ def _mounts(project: Project, lines: Override) -> tuple[Sequence[Found], Mapping
     )
     stack, site = declared.read(lines), Site.of(lines.project)
     containers = survey.containers_of(Containers("", None), site)
-    own = [each for each in containers if each["Labels"].get("com.docker.compose.service") in stack.services]
+    own = [each for each in containers if each["Labels"].get(survey.SERVICE) in stack.services]
     return survey.find(stack, site, limits.of(project.root, project.spec, adoption), own)

@@ -79,7 +79,7 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
             copy_seconds=0, last_commit=last_commit, last_commit_age_seconds=last_commit and begun - last_commit
         )
         if spec.application.service:  # first: the load of the drill may delay the copy of the files
-            with progress.step("check that the application could start"):
+            with progress.step("examine the application"):
                 proof = replace(proof, application=readiness.examine(cluster, name))
         proof = _on_a_copy(cluster, proof, lines, standbys[0].server.lsn, progress)
         outcome.status = "failed" if proof.failure else "done"

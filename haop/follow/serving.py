@@ -117,7 +117,7 @@ class Serving:
         own, without = relation.read(self._project.records), "or go on without it: haop promote --no-start-application"
         assert own
         if failures := application.get_images(self._url(), self._operator):
-            message = f"{summary(failures, own)}: {next(iter(failures.values()))}"
+            message = "; ".join(f"{summary([image], own)}: {why}" for image, why in failures.items())
             raise Refused(message, hint=way_out(failures, own) + f"; {without}")
         try:
             application.create(self._operator)

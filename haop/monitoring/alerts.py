@@ -86,6 +86,9 @@ def _accepted() -> str:
 
 
 NO_PRIMARY = Alert("HaopNoPrimary", "critical", 15, "No node accepts writes")
+FILES_DELETED = Alert(
+    "HaopFilesDeleted", "warning", _MINUTE, "Most files of a volume or folder are gone on the first machine"
+)
 COMMITS_LOST = Alert("HaopCommitsLost", "critical", 0, "Acknowledged commits may be lost")
 NOT_STREAMING = Alert(
     "HaopStandbyNotStreaming", "warning", _MINUTE, "{{ $labels.node }} does not receive what the primary writes"
@@ -123,7 +126,7 @@ ALERTS = (
     Alert("HaopSuperseded", "critical", 0, "The other machine has taken the writes over"),
     Alert("HaopFollowerBehind", "warning", 2 * _MINUTE, "The second machine does not have the latest commits"),
     Alert("HaopFollowerFilesOld", "warning", 2 * _MINUTE, "The second machine does not have the latest files"),
-    Alert("HaopFilesDeleted", "warning", _MINUTE, "Most files of a volume or folder are gone on the first machine"),
+    FILES_DELETED,
     Alert("HaopFilesNotCopied", "warning", 15 * _MINUTE, "The second machine has no copy of a new volume"),
     Alert("HaopFollowerImagesStale", "warning", 15 * _MINUTE, "The second machine has an old application"),
     Alert("HaopApplicationStale", "warning", 5 * _MINUTE, "A promotion has started another version of the application"),

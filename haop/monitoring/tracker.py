@@ -13,6 +13,7 @@ from haop.monitoring import messages
 from haop.monitoring.alerts import (
     BY_NAME,
     COMMITS_LOST,
+    FILES_DELETED,
     GUARD_ABSENT,
     HOST_SILENT,
     NO_PRIMARY,
@@ -99,6 +100,7 @@ class Tracker:
             problem.missing_since = None
             is_due = not problem.notified and clock - problem.first_seen >= scaled(alert.seconds)
             is_new_loss = alert is COMMITS_LOST and finding != problem.finding
+            is_new_loss |= alert is FILES_DELETED and finding.message != problem.finding.message  # other mounts
             if is_due or (problem.notified and (is_new_loss or _urgency(finding) > _urgency(problem.finding))):
                 problem.since = now if is_new_loss else problem.since
                 problem.notified, problem.finding, problem.drill = True, finding, alert.name in self._drilled(now)

@@ -189,7 +189,7 @@ def test_a_deployment_and_a_mass_deletion_are_reported_until_the_operator_acts(m
         in_web(first, "cd /uploads; touch -d 2020-01-01 $(seq 200)")
         containers.copy_now(cluster, NO_PROGRESS)
         in_web(first, "rm /uploads/[0-9]*")
-        assert machine.await_finding("files-deletion-held")["message"].endswith("200 of uploads")
+        assert "200 of uploads" in machine.await_finding("files-deletion-held")["hint"]
         assert in_web(second, "ls /uploads | wc -l") == "201"
         assert "200 files of uploads" in machine.haop("acknowledge")
         machine.await_finding(None)

@@ -9,7 +9,7 @@ import pytest
 
 from haop.docker.containers import Containers
 from haop.follow import images, serving
-from haop.follow.application import service_images, stale_services, starting
+from haop.follow.application import reporting, service_images, stale_services, starting
 from haop.follow.promotion_plan import Plan, Way
 from haop.project import relation, running_services
 from haop.project.relation import Relation, Stage
@@ -88,6 +88,22 @@ def test_the_sources_image_does_not_get_the_tag_of_another_version(promoted):
     docker("load", f"--input={promoted.folder}/2.tar")
     docker("tag", promoted.name, f"{promoted.name}:1")
     assert promoted.start(image=f"{promoted.name}:1") == ("1", ["web"])
+
+
+def test_the_source_reports_what_runs_and_for_a_job_what_would_start(promoted):
+    def observed(earlier):
+        found = reporting.observe(
+            Containers("", None), starting.lines_of(None), Mock(images={"job": promoted.name}), earlier
+        )
+        newest = Containers("", None).image_id(promoted.name)
+        return found, {each.name: each.image.id == newest for each in found}
+
+    promoted.start()
+    promoted.build(3)
+    running, are_newest = observed(())
+    assert are_newest == {"job": True, "web": False}
+    promoted.shell.run("docker", "compose", "stop")
+    assert observed(running)[1] == {"job": True, "web": True}
 
 
 @pytest.mark.quick

@@ -156,3 +156,12 @@ def test_a_torn_first_copy_is_replaced_in_the_same_round(pair, monkeypatch):
     monkeypatch.setattr(rsync.Client, "fetch", torn)
     pair.complete()
     assert rows(pair, pair.follower) == 100
+
+
+def test_a_database_that_was_created_anew_is_set_aside(pair):
+    pair.complete()
+    (pair.source / UPLOADS / "app.db").unlink()
+    with opened(pair.source) as database:
+        database.execute("CREATE TABLE notes (text)")
+    pair.complete()
+    assert (rows(pair, pair.follower), rows(pair, f"{pair.store.set_aside()[0]}{pair.follower}")) == (0, 100)

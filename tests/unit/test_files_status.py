@@ -3,6 +3,7 @@
 import json
 import time
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 
@@ -11,6 +12,8 @@ from haop.follow.config import SETTINGS
 from haop.follow.exchange import Exchange
 from haop.model.finding import Severity
 from haop.monitoring.alerts import alert_of
+from haop.monitoring.observation import Observation
+from haop.monitoring.tracker import Tracker
 from haop.project import copied_files, relation
 from haop.project.copied_files import CopiedFiles, FilesReport, HeldDeletion, Obstacle
 from haop.project.relation import Contact, Position, Relation, Report, Stage
@@ -56,6 +59,17 @@ def test_held_deletion_and_a_sqlite_file_that_stays_old_raise_alerts(stage):
     assert (alert_of(old).name, alert_of(deleted).name) == ("HaopFollowerFilesOld", "HaopFilesDeleted")
     assert old.message.endswith(": ./a.db")
     assert "shop-files:/places/1" in deleted.hint
+
+
+def test_open_alert_of_a_cache_does_not_hide_the_loss_of_the_uploads():
+    def titles(clock, **counts):
+        held = tuple(HeldDeletion(place=name, path="/", files=count, at=1) for name, count in counts.items())
+        seen = Observation(machine="second", findings=tuple(found_on(Stage.FOLLOWER, held=held)))
+        return [each.title for each in tracker.observed(seen, now, clock)]
+
+    tracker = Tracker("shop", now := datetime.now(UTC))
+    assert [len(titles(clock, cache=clock)) for clock in (10, 100, 200)] == [0, 1, 0]
+    assert "cache, uploads" in titles(300, cache=200, uploads=40)[0]
 
 
 def test_each_obstacle_has_its_own_hint():

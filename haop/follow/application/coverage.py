@@ -33,7 +33,7 @@ def findings(project: Project, own: Relation) -> Iterator[Finding]:
         message = "[follow] has files = true, but no places are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
     elif own.stage is Stage.SOURCE and (found := survey.of(project, only_places=True)) and not found.problem:
-        yield from of_places(found, record, (*found.exclude, *_their_exclude(project)), command)
+        yield from of_places(found, record, (*found.exclude, *their_exclude(project)), command)
     elif own.stage is Stage.FOLLOWER:
         yield from of_follower(project, own)
 
@@ -43,7 +43,7 @@ def of_follower(project: Project, own: Relation) -> Iterator[Finding]:
     with tolerated("the application's volumes and images were not examined", HaopError, OSError):
         if not ((record := places.copied(project)) and (found := survey.of(project))) or found.problem:
             return
-        command, exclude = f"{follow_command(own)} --files", (*found.exclude, *_their_exclude(project))
+        command, exclude = f"{follow_command(own)} --files", (*found.exclude, *their_exclude(project))
         found = replace(found, omitted={**found.omitted, **_only_on_source(project, found, record)})
         # Only the source's containers show all the mounts that an entry of exclude may name.
         yield from (each for each in of_places(found, record, exclude, command) if each.code == NOT_COPIED)
@@ -60,7 +60,7 @@ def new_volumes(project: Project, own: Relation) -> Iterator[Finding]:
     report, record = running_services.own(project.records, own.term), places.copied(project)
     if not (report and record and (lines := lines_of(project)) and (link := link_of(project.spec))):
         return
-    prefix, exclude = f"{lines.project.name}_", (*link.exclude, *_their_exclude(project))
+    prefix, exclude = f"{lines.project.name}_", (*link.exclude, *their_exclude(project))
     known = {*record.declined, *exclude, *(each.name for each in record.places)}
     volumes = {source for _, _, source in report.uncopied() if source.startswith(prefix)} - known
     if names := sorted({each.removeprefix(prefix) for each in volumes} - known):
@@ -71,7 +71,7 @@ def uncopyable(project: Project) -> list[str]:
     """For a follower: the mounts with data that haop cannot copy, unless the user has excluded them."""
     with tolerated("the application's mounts were not examined", HaopError, OSError):
         if (record := places.copied(project)) and (found := survey.of(project, only_places=True)):
-            report, exclude = running_services.of_source(project.records), (*found.exclude, *_their_exclude(project))
+            report, exclude = running_services.of_source(project.records), (*found.exclude, *their_exclude(project))
             names = {name for name, why in found.omitted.items() if why in {survey.ANONYMOUS, survey.SINGLE_FILE}}
             names |= {each.mount.name for each in found.places if not record.includes(each.location)} & {
                 *record.declined
@@ -124,7 +124,8 @@ def _missing_images(project: Project, found: Survey) -> list[str]:
     return sorted(name for name in names if not docker.has_image(name))
 
 
-def _their_exclude(project: Project) -> list[str]:
+def their_exclude(project: Project) -> list[str]:
+    """The entries of `[follow] exclude` on the other machine."""
     with suppress(ValueError, LookupError, TypeError):
         table = reading.parse(stored.read(project.records, relation.THEIRS)[CONFIG])[TABLE]
         return [str(each).rstrip("/") for each in table["exclude"]]

@@ -50,13 +50,17 @@ def problems(own: Relation, report: FilesReport) -> Iterator[Finding]:
         )
         yield Finding(code="files-old", severity=Severity.WARNING, message=_busy(busy, follower), hint=hint)
     if state.held:
-        folder = quote(printable(f"{report.container}:{state.held[0].path}"))
-        hint_text = (
-            f"if that was intended: haop acknowledge; otherwise check the source's mounts, or get the files on "
-            f"{follower}, and put them back on the source: docker cp --archive {folder} ~/rescued"
+        rescues = (
+            f"{each.files} of {printable(each.place)}: "
+            f"docker cp {quote(printable(f'{report.container}:{each.path}/.'))} ~/rescued-{each.at:.0f}-{number}"
+            for number, each in enumerate(state.held, 1)
         )
         yield Finding(
-            code="files-deletion-held", severity=Severity.WARNING, message=_held(state, follower), hint=hint_text
+            code="files-deletion-held",
+            severity=Severity.WARNING,
+            message=_held(state, follower),
+            hint="if all of that was intended: haop acknowledge; otherwise check the source's mounts, "
+            f"or get the files on {follower}, and put them back on the source; {'; '.join(rescues)}",
         )
 
 
@@ -65,7 +69,7 @@ def differences(state: CopiedFiles) -> Iterator[str]:
     if state.edited:
         yield _edited(state, "this machine")
     if state.held:
-        yield _held(state, "this machine")
+        yield f"{_held(state, 'this machine')}; the application will have those files again"
     if emptied := _emptied(state, "this machine"):
         yield emptied
     if state.busy:
@@ -114,8 +118,9 @@ def _emptied(state: CopiedFiles, machine: str) -> str | None:
 
 
 def _held(state: CopiedFiles, machine: str) -> str:
-    counts = listed([f"{each.files} of {each.place}" for each in state.held], len(state.held))
-    return f"most files of a volume or folder are gone on the source, and {machine} still has them: {counts}"
+    """Without numbers: each change of this text sends the alert again."""
+    places = ", ".join(printable(each.place) for each in state.held)
+    return f"most files of {places} are gone on the source, and {machine} still has them"
 
 
 def _busy(paths: Sequence[str], machine: str) -> str:

@@ -20,6 +20,7 @@ from haop.project.location import adopted_projects
 from haop.project.placement import HOMES
 
 _SYSTEM, _DATA, _OWN = "a system path", "the database's data", "haop's own"
+HOME = "a user's home"
 _SYSTEM_TREES = (
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib32", "/lib64", "/proc", "/run", "/sbin", "/snap", "/sys", "/usr",
     "/var/lib/apt", "/var/lib/containerd", "/var/lib/containers", "/var/lib/docker", "/var/lib/dpkg", "/var/lib/rpm",
@@ -59,7 +60,7 @@ class Limits:
                 return "no name of a volume"
             return _OWN if location.startswith(self.volume_prefixes) else None
         if location in self.homes and location != self.folder:
-            return "a user's home"
+            return HOME
         trees = [tree for tree in self.system if is_in(location, tree)]
         if is_in(location, self.folder):
             trees = [tree for tree in trees if not is_below(self.folder, tree)]

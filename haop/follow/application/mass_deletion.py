@@ -111,7 +111,9 @@ def _are_newer(modified: Collection[float], moment: float) -> bool:
 
 def _set_aside_if_replaced(change: Change) -> Change:
     """In an emptied mount the application creates its files anew, so a replaced file is lost, too."""
-    return replace(change, fate=Fate.SET_ASIDE) if change.fate is Fate.KEPT and not change.entry.is_deleted else change
+    is_put_back = change.entry.size == change.present_size and not change.is_database
+    is_replaced = change.fate is Fate.KEPT and not (change.entry.is_deleted or is_put_back)
+    return replace(change, fate=Fate.SET_ASIDE) if is_replaced else change
 
 
 def _is_deletion(change: Change) -> bool:

@@ -37,6 +37,8 @@ class Places:
     private: tuple[str, ...]  # paths without symbolic links that are never copied, such as haop's folder
     folder: str = ""  # of the Compose project; it shows a rename
     declined: tuple[str, ...] = ()  # names of mounts that cannot be copied, as the plan has said
+    # The name of each service's image. The guard reads no Compose file, and a job may have no container.
+    images: Mapping[str, str] = field(default_factory=dict)
 
     def has(self, name: str, location: str) -> bool:
         """Whether a mount was chosen before, under this name or as a part of another place."""

@@ -92,7 +92,7 @@ def make(
     omitted |= declined | dict.fromkeys(files, "no folder")
     lasting = [name for name, why in omitted.items() if why not in {_EXCLUDED, _NEW, OF_DATABASE, UNDECLARED}]
     lasting += [name for name in (earlier.declined if earlier else ()) if omitted.get(name) == _NEW]
-    record = recording.of([each for each in found if each.name not in files], names, limit, lasting)
+    record = recording.of([each for each in found if each.name not in files], names, limit, lasting, survey)
     return Plan(survey=survey, record=record, exclude=exclude, omitted=omitted, earlier=earlier, sizes=sizes)
 
 

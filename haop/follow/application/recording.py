@@ -23,7 +23,9 @@ def place(mount: Mount, location: str, site: Site, *, maps_operator: bool) -> Pl
     return Place(name=mount.name, location=location, labels=labels)
 
 
-def of(found: Collection[Place], chosen: Collection[str], limit: Limits, declined: Iterable[str] = ()) -> Places:
+def of(
+    found: Collection[Place], chosen: Collection[str], limit: Limits, declined: Iterable[str], surveyed: Survey
+) -> Places:
     """With the chosen places. The others must not be copied as a part of those."""
     taken = tuple(each for each in found if each.name in chosen)
     locations = [each.location for each in taken]
@@ -35,6 +37,7 @@ def of(found: Collection[Place], chosen: Collection[str], limit: Limits, decline
         private=tuple(sorted(private)),
         folder=limit.folder,
         declined=tuple(declined),
+        images={each.service: each.name for each in surveyed.images},
     )
 
 
@@ -54,7 +57,7 @@ def of_source(
         place(each.mount, each.location, site, maps_operator=chosen.get(each.mount.name, False))
         for each in found.places
     ]
-    return of(offered, chosen, limits.of(project.root, project.spec, adoption), declined)
+    return of(offered, chosen, limits.of(project.root, project.spec, adoption), declined, found)
 
 
 def refresh(project: Project) -> None:

@@ -13,7 +13,7 @@ from haop.docker import other_project
 from haop.docker.containers import GUEST, Containers
 from haop.errors import HaopError
 from haop.follow import channel, images
-from haop.follow.application import places, survey
+from haop.follow.application import places, stopping, survey
 from haop.follow.application.declared import PROJECT, Site
 from haop.follow.application.places import Places
 from haop.follow.application.service_images import ServiceImages, services_of
@@ -32,7 +32,7 @@ def renew(project: Project, own: Relation, docker: Containers) -> ServicesReport
         return None
     before = running_services.own(project.records, own.term) or ServicesReport(term=own.term)
     report = before
-    if own.stage is Stage.SOURCE:
+    if own.stage is Stage.SOURCE and not stopping.stopped_services(project):  # a hand-over needs what ran
         report = replace(before, services=observe(docker, lines, places.copied(project), before.services or ()))
     elif own.stage is Stage.FOLLOWER:
         report = replace(before, stale=services_of(ServiceImages(project, docker).stale()))
@@ -61,9 +61,8 @@ def observe(
     ):
         if GUEST not in container["Labels"] and (name := container["Labels"][survey.SERVICE]) != lines.service:
             containers[name] = container
-    found = [
-        _not_running(docker, site, name, each.image.name) for name, each in known.items() if name not in containers
-    ]
+    names = {**(copied.images if copied else {}), **{each.name: each.image.name for each in earlier}}
+    found = [_not_running(docker, site, service, name) for service, name in names.items() if service not in containers]
     for name, container in sorted(containers.items(), key=lambda pair: (pair[1]["Created"], pair[0])):
         if service := _of_container(docker, site, container, known.get(name)):
             uncopied = dict(_uncopied(container, copied)) if copied and service.has_run else {}
@@ -78,9 +77,12 @@ def _of_container(
     name = other_project.image_name(docker.client, container)
     name = re.sub(rf"^{re.escape(site.project)}(?=[-_]{re.escape(service)}$)", PROJECT, name)
     has_run = known and known.has_run and (known.image.id, known.image.name) == (container["ImageID"], name)
+    if not other_project.runs(container):  # the next start, or `docker compose run`, takes the image of that name
+        idle = _not_running(docker, site, service, name)
+        return known if has_run and (not idle or idle.image.id == container["ImageID"]) else idle
     if known and has_run and known.image.published:  # else a push may yet give it a digest
         return known
-    if (has_run or other_project.runs(container)) and (image := images.find(docker, container["ImageID"])):
+    if image := images.find(docker, container["ImageID"]):
         return RunningService(name=service, image=replace(image, name=name))
     # With the containerd store, a build drops the image of a container that still runs.
     return known if has_run else _not_running(docker, site, service, name)

@@ -129,6 +129,8 @@ def way_out(stale: Iterable[Needed], own: Relation) -> str:
                 f"the Compose files here name {each.name}, but {own.peer} runs {each.image.name}: "
                 f"make the files or their .env name the version that runs; then {renew}"
             )
+        if "@" in each.name:
+            return f"only its registry has {each.name}, so the follower must reach that; then {renew}"
     return renew
 
 

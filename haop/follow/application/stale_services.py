@@ -22,6 +22,7 @@ class _Service:
     image: str
     fingerprint: str | None  # any other image that the service gets later is the operator's choice
     is_rebuilt: bool
+    wanted: str  # the digest or ID of the source's image
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,9 @@ def record(project: Project, needed: Sequence[Needed], rebuilt: Container[Needed
     for each in needed:
         for service in each.services:
             if (present := _fingerprint(project, docker, service, each.name)) != each.image.fingerprint:
-                found[service] = _Service(each.name, present, each in rebuilt)
+                found[service] = _Service(
+                    each.name, present, each in rebuilt, (*each.image.published, each.image.id)[0]
+                )
     if needed:
         _write(project, found)
 
@@ -53,11 +56,12 @@ def record(project: Project, needed: Sequence[Needed], rebuilt: Container[Needed
 def findings(project: Project, own: Relation, docker: Containers) -> Iterator[Finding]:
     if stale := _remaining(project, docker):
         names = (name + " (built here from the copied files)" * each.is_rebuilt for name, each in stale.items())
+        wanted = ", ".join(sorted({each.wanted for each in stale.values()}))
         yield Finding(
             code="application-stale",
             severity=Severity.WARNING,
             message=f"services have another image than {own.peer} ran, and may not fit the data: {', '.join(names)}",
-            hint="deploy that version here; or, once its registry or that machine answers: "
+            hint=f"deploy {wanted} here; or, once its registry or that machine answers: "
             "haop promote --start-application; or, if the application works: haop acknowledge",
         )
 

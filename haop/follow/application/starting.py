@@ -79,8 +79,11 @@ class Application:
         return [name for name in self._ran if name not in self._wanted()]
 
     def get_images(self, url: str | None, progress: Progress) -> dict[Needed, str]:
-        """Before the promotion: get the images that the source runs. Returns the failures, with reasons."""
-        return self._images.renew(self._images.stale(self._images.to_start()), url, progress)
+        """Before the promotion: get the source's images. Returns the failures that concern the start, with reasons."""
+        failures, needed = self._images.renew(self._images.stale(), url, progress), self._images.to_start()
+        for image in failures.keys() - needed:
+            _LOG.warning("the source's image %s is not here: %s", image.name, failures[image])
+        return {image: why for image, why in failures.items() if image in needed}
 
     def record_stale(self) -> None:
         """After a promotion that does not start the application: record the services with a stale image."""

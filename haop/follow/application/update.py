@@ -224,7 +224,7 @@ class Update:
         """Keep the versions that will be replaced. Returns the changes of files that were not edited meanwhile."""
         unedited = [each for each in batch if self._local.version(each.entry.path) in {each.present_version, None}]
         self._keep(unedited)
-        manifest.count_versions((each.quota, each.present_size) for each in unedited if each.fate is Fate.KEPT)
+        manifest.count_versions((each.quota, each.present_size) for each in unedited if each.fate in self._targets)
         manifest.expect(path for each in unedited for path in _files_of(each))
         return unedited
 
@@ -282,6 +282,8 @@ def _affordable(
         entry, fate = change.entry, change.fate
         if fate is Fate.KEPT and not entry.is_deleted and manifest.has_enough_versions(change.quota):
             fate = Fate.DROPPED
+        elif fate is Fate.KEPT and change.is_database and change.has_shrunk:  # no file is missing, but most rows
+            fate = Fate.SET_ASIDE
         holes = local.holes(entry.path) if change.present_size else 0
         arriving = None if entry.is_deleted or entry.has_same_content else max(0, entry.size - holes)
         if budget.take(arriving=arriving, kept=None if fate is Fate.DROPPED else change.present_size - holes):
