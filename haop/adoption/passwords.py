@@ -5,6 +5,7 @@ haop never writes such a password into `.env`, which is the operator's. It keeps
 """
 
 import json
+import logging
 import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -33,6 +34,7 @@ from haop.system import state_file
 from haop.system.tolerance import tolerated
 from haop.upgrade import databases
 
+_LOG = logging.getLogger(__name__)
 # A password in a URL, or in a connection string of libpq, JDBC or .NET.
 _EMBEDDED = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
 _NAMES_A_SECRET = re.compile(r"(?i)pass|pwd|secret|^$")  # a file of `secrets` has no name here
@@ -101,7 +103,21 @@ def follow(cluster: Cluster, *, may_set: bool) -> None:
                     wanted[role] = before[role]
         _write(cluster, HELD_PASSWORDS, {role: each for role, each in wanted.items() if each != of_env[role]})
         if may_set:
-            _set(cluster, link, wanted)
+            for role in _set(cluster, link, wanted):
+                if role in differing and not roles.matches(stored[role], role, wanted[role]):
+                    _warn_of_reset(
+                        role, "DATABASE_PASSWORD" if role == cluster.project.spec.owner else "POSTGRES_PASSWORD"
+                    )
+
+
+def _warn_of_reset(role: str, key: str) -> None:
+    _LOG.warning(
+        "the password of %s was reset, because your stack's variables do not have it; if your application keeps that "
+        "password in a file, it cannot log in: write the password as %s into haop's .env, repeat your ALTER ROLE, "
+        "then: haop up",
+        role,
+        key,
+    )
 
 
 def set_new(cluster: Cluster) -> None:
@@ -146,12 +162,14 @@ def _of_env(cluster: Cluster) -> dict[str, str]:
     return {} if spec.owner == SUPERUSER else {spec.owner: found.database_password}  # haop logs in as the former
 
 
-def _set(cluster: Cluster, link: BoundedConnection, passwords: Mapping[str, str]) -> None:
+def _set(cluster: Cluster, link: BoundedConnection, passwords: Mapping[str, str]) -> Sequence[str]:
+    """Returns the roles whose password has changed."""
     passwords = retired_passwords.others(cluster.project, passwords)
     if changed := roles.ensure_passwords(link, passwords):
         record(cluster.project, "change passwords", ", ".join(changed))
     agreed = {role: each for role, each in _of_env(cluster).items() if passwords.get(role) == each}
     _write(cluster, AGREED_PASSWORDS, _recorded(cluster, AGREED_PASSWORDS) | agreed)
+    return changed
 
 
 def _recorded(cluster: Cluster, name: str) -> dict[str, str]:

@@ -24,7 +24,9 @@ from haop.system.progress import Progress
 
 # A query on a standby may block replay for 10 s (max_standby_streaming_delay in the rendered settings).
 PATIENCE_SECONDS = 15.0
-_FINDINGS_AS_CHECKS = {"archiving", "path-outside", "tablespace", "pooler-refused", *access.CODES}
+_BROKEN_ROUTES = {"endpoint-refused", "pooler-refused", "service-replaced"}
+_STOPPED_ROUTES = {("addon-down", "endpoint"), ("addon-down", "pooler")}  # code and service
+_FINDINGS_AS_CHECKS = {"archiving", "path-outside", "tablespace", *_BROKEN_ROUTES, *access.CODES}
 _LOOPBACK = {"127.0.0.1", "::1", "localhost"}
 
 
@@ -248,10 +250,8 @@ class _CheckRun:
 
     def findings(self) -> Iterator[Check]:
         """The findings of `haop status` that no other check covers."""
-        endpoint = self.cluster.project.spec.application.hosts_endpoint
         for finding in self.assessment.findings:
-            is_cut_off = endpoint and (finding.code, finding.node) == ("addon-down", endpoint.name)
-            if finding.code in _FINDINGS_AS_CHECKS or is_cut_off:
+            if finding.code in _FINDINGS_AS_CHECKS or (finding.code, finding.node) in _STOPPED_ROUTES:
                 yield Check(
                     check=finding.code,
                     node=finding.node or self.primary.name,
