@@ -274,6 +274,11 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
         with _with_offsite_hint(cluster, offered=store is None):
             recovery = origin.recovery(request)
             recovery.stage(node, progress, "primary", note_of_new_cluster(recovery))
+        if not store and Offsite.name in spec.sidecars and request.target == Target():
+            recovery.warnings.append(
+                f"only {found.folder} was read; if that folder is an older copy, as from a snapshot of the machine, "
+                "the offsite store has later commits: haop backup list --offsite"
+            )
         outcome.detail = recovery.choice.summary
         service.run("restored")
         replacement.begin(cluster.project, "up --from-backup", are_older=True)

@@ -40,6 +40,7 @@ from tests.backup.support import (
     write,
 )
 from tests.conftest import REQUIRED, Haop
+from tests.copies import copy_of
 from tests.findings import assert_outcome, backup_disk
 
 _COUNT = itertools.count(1)
@@ -131,6 +132,25 @@ def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, ha
     again = Cluster.of(shop.project)
     assert_outcome(done, again, backup_disk(again))
     assert support.sql(again, support.primary_of(again), "SELECT count(*) FROM ledger", database="shop") == [(20,)]
+
+
+def test_restore_from_an_older_copy_of_the_repository_names_the_store(shop, haop):
+    where, place = ("-C", str(shop.project.root)), repository(shop)
+    start_offsite(haop, shop)
+    sync_offsite(shop)
+    assert haop(*where, "down").code == 0
+    snapshot = copy_of(place)
+    start_offsite(haop, shop)
+    write(shop, 11, 20)
+    newest = take_backup(shop)
+    sync_offsite(shop)
+    lose_all_disks(haop, shop)
+    snapshot.rename(place)
+    done = haop(*where, "up", "--from-backup", "--yes")
+    assert rows(shop) == {*range(1, 11)}
+    assert "the offsite store has later commits: haop backup list --offsite" in done.err
+    sync_offsite(shop)
+    assert newest in haop(*where, "backup", "list", "--offsite", "--json").out
 
 
 def lose_all_disks(haop, cluster):
