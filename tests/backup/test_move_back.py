@@ -250,6 +250,20 @@ def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) 
     assert shop.sql("SELECT viewowner FROM pg_views WHERE viewname = 'used'") == [("postgres",)]
 
 
+def test_policy_of_a_renamed_table_is_listed(shop: Database) -> None:
+    shop.create(
+        """
+        CREATE TABLE members AS SELECT 1 AS id; CREATE TABLE memos (member int); CREATE TABLE drafts (member int);
+        CREATE POLICY own ON memos AS RESTRICTIVE USING (member IN (TABLE members));
+        CREATE POLICY own ON drafts AS RESTRICTIVE USING (member IN (TABLE members))"""
+    )
+    printed = shop.restore(
+        "DROP TABLE members, drafts CASCADE; ALTER TABLE memos RENAME TO letters", "--table", "members"
+    )
+    assert re.findall("not restored: (.*)", printed) == ["policies: own on public.memos"]
+    shop.move_back(printed)
+
+
 def test_failure_changes_nothing_and_violated_keys_are_named(shop: Database) -> None:
     shop.create(
         """

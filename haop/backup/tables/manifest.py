@@ -97,6 +97,7 @@ class Step:
     needs: Sequence[Need]
     tables: Sequence[str]  # the one that the object is a part of; for a key also the referenced one
     grantor: str | None  # of a grant that is not from the owner
+    table_oid: int | None  # of the first of `tables`, which keeps it when it is renamed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ def facts_to_check(manifest: Manifest) -> list[str]:
     facts = {need.fact for step in manifest.steps for need in step.needs}
     facts |= {f"EXISTS {step.label}" for step in manifest.steps if step.label}
     facts |= {f"EXISTS table {table}" for step in manifest.steps for table in step.tables}
+    facts |= {f"OID {step.table_oid}" for step in manifest.steps if step.table_oid}
     for home in manifest.homes:
         facts |= rights_in(home.name)
     return sorted(facts)
@@ -78,7 +79,9 @@ class StepChoice:
         if step.key:
             self._is_there[step.key] = False  # ends a cycle
         if step.stage == "other table" and f"EXISTS table {step.tables[0]}" not in self._facts:
-            return  # a table that is gone lacks nothing
+            if f"OID {step.table_oid}" in self._facts:  # the table was renamed; a dropped one lacks nothing
+                self.impossible.append(step)
+            return
         is_allowed = step.owner in {None, self._owner} and (self._can_set_role or not step.grantor)
         if not (step.statements and is_allowed and all(map(self._provide, step.needs))):
             self.impossible.append(step)

@@ -2,7 +2,8 @@
 -- `Step` in manifest.py explains the columns, and facts.sql the needs. An object without statements can only be listed.
 CREATE TEMP TABLE steps (
     place serial, key bigint, causes bigint[], carrier bigint, label text, kind text, name text, owner oid,
-    stage text DEFAULT 'definition', statements text[], needs jsonb[] DEFAULT '{}', tables text[] DEFAULT '{}', grantor name
+    stage text DEFAULT 'definition', statements text[], needs jsonb[] DEFAULT '{}', tables text[] DEFAULT '{}', grantor name,
+    table_oid bigint
 );
 
 CREATE FUNCTION pg_temp.identity(classid oid, objid oid) RETURNS text RETURN (pg_identify_object(classid, objid, 0)).identity;
@@ -176,7 +177,7 @@ DELETE FROM dependents WHERE key IN (SELECT key FROM definitions WHERE relation 
 UPDATE definitions SET statements = NULL FROM managed WHERE oid = relation AND what = 'hypertable';
 ANALYZE definitions;
 
-INSERT INTO steps (key, causes, carrier, label, kind, name, owner, stage, statements, needs, tables)
+INSERT INTO steps (key, causes, carrier, label, kind, name, owner, stage, statements, needs, tables, table_oid)
 SELECT d.key, ARRAY(SELECT DISTINCT needed FROM dependencies WHERE needer = d.key), carrier, type || ' ' || identity,
     coalesce(definitions.kind, CASE type
         WHEN 'cast' THEN 'casts' WHEN 'aggregate' THEN 'dependent functions' WHEN 'table column' THEN 'columns of other tables'
@@ -200,7 +201,7 @@ SELECT d.key, ARRAY(SELECT DISTINCT needed FROM dependencies WHERE needer = d.ke
         UNION SELECT pg_temp.need('CREATE IN ' || home) WHERE home IS NOT NULL
         UNION SELECT pg_temp.need_to_own(relation) WHERE relation IS NOT NULL
     ),
-    array_remove(ARRAY[relation, confrelid], NULL)::regclass[]::text[]
+    array_remove(ARRAY[relation, confrelid], NULL)::regclass[]::text[], relation::oid
 FROM dependents AS d CROSS JOIN pg_identify_object(d.classid, d.objid, subid)
 LEFT JOIN definitions USING (key) LEFT JOIN objects USING (key) LEFT JOIN pg_class ON pg_class.oid = relation
 LEFT JOIN carriers ON carriers.key = pg_temp.key(d.classid, d.objid)

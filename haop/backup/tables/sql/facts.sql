@@ -3,6 +3,7 @@
 --   EXISTS, USAGE, OWN, EXECUTE or REFERENCES, and an object's type and identity
 --   USAGE IN or CREATE IN, and a schema
 --   ROLE, and a role that exists
+--   OID, and the OID of a relation that exists
 --   SUPERUSER
 --
 -- A superuser may use no object that leads to a lesser role's. Even planning a query on a table runs its index expressions.
@@ -42,6 +43,7 @@ WITH RECURSIVE actor AS (
     UNION ALL SELECT privilege || ' IN ' || nspname, has_schema_privilege(role, oid, privilege)
     FROM actor, pg_namespace, unnest(ARRAY['USAGE', 'CREATE']) AS privilege
     UNION ALL SELECT 'ROLE ' || rolname, true FROM pg_roles
+    UNION ALL SELECT 'OID ' || oid, true FROM pg_class
     UNION ALL SELECT 'SUPERUSER', rolsuper FROM actor
 )
 SELECT fact FROM facts WHERE holds AND fact IN (SELECT unnest(%(facts)s::text[]))
