@@ -22,6 +22,7 @@ from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, placement, render
 from haop.operations.apply import apply
 from haop.operations.init import InitOptions
+from haop.postgres.connection import connected, query
 from haop.project import CONFIG, ENV, env_file, rendering, toml_text
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
@@ -75,6 +76,21 @@ def create(
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
     return cluster, recovery
+
+
+def foreign_servers(cluster: Cluster) -> list[str]:
+    """The foreign servers with a user mapping, each with its database: they keep production's addresses and logins."""
+    if not (primary := cluster.engine.observe().primary):
+        return []
+    found = list[str]()
+    with tolerated("the copy's foreign servers were not examined"):
+        with cluster.connected(primary.name) as session:
+            databases = session.execute(query("unreplicated/databases")).fetchall()
+        for (database,) in databases:
+            with connected(primary.endpoint, replace(cluster.accounts.admin, database=database)) as session:
+                servers = session.execute("SELECT DISTINCT srvname::text FROM pg_user_mappings ORDER BY 1")
+                found += [f"{name} of {database}" for (name,) in servers]
+    return found
 
 
 @contextmanager

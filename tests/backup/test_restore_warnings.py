@@ -3,11 +3,15 @@
 from tests import support
 from tests.backup.support import archived, await_archived, cleaned_up, take_backup
 
+REMOTE = """CREATE FOREIGN DATA WRAPPER remote; CREATE SERVER billing FOREIGN DATA WRAPPER remote;
+    CREATE USER MAPPING FOR shop SERVER billing"""
 
-def test_restores_name_the_unlogged_tables_that_they_leave_empty(runtime, haop, folder):
+
+def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(runtime, haop, folder):
     with archived(runtime, more="times = []\naccept_same_disk = true") as shop:
         where = ("-C", str(shop.project.root))
         support.sql(shop, "db1", "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id", database="shop")
+        support.sql(shop, "db1", REMOTE, database="shop")
         take_backup(shop)
         await_archived(shop)
         warning = "unlogged tables are empty after a restore: shop.public.baskets"
@@ -16,6 +20,7 @@ def test_restores_name_the_unlogged_tables_that_they_leave_empty(runtime, haop, 
         done = haop(*where, "copy", str(folder / "staging"), f"--first-port={support.free_ports(2)}")
         with cleaned_up(folder / "staging"):
             assert (done.code, "empty in the copy: shop.public.baskets" in done.err) == (0, True), done
+            assert "the same remote data as production's: billing of shop" in done.err
 
         assert haop(*where, "down", "--volumes", "--yes").code == 0
         done = haop(*where, "up", "--from-backup", "--yes")

@@ -174,6 +174,11 @@ def copy(
     cluster, recovery = operation.create(source, where, options, request, Terminal(), offsite=offsite)
     assessment = start_copy(source, cluster, Terminal())
     _warn([finding.message for finding in unlogged.warnings(cluster, "in the copy")])
+    if servers := operation.foreign_servers(cluster):
+        Terminal().warn(
+            f"the copy's foreign tables read and write the same remote data as production's: {', '.join(servers)}",
+            "before you use the copy, give these servers another address there, with ALTER SERVER",
+        )
     show(results.recovered(recovery, err=as_json))
     show(results.copied(cluster, assessment), as_json)
 
