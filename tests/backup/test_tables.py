@@ -236,6 +236,7 @@ def test_table_that_lacks_rows_is_no_success_and_replaces_nothing(shared: Cluste
         CREATE UNLOGGED TABLE spread_fast PARTITION OF spread FOR VALUES IN (2);
         CREATE FOREIGN TABLE spread_far PARTITION OF spread FOR VALUES IN (3) SERVER far;
         INSERT INTO spread VALUES (1), (2);
+        CREATE SCHEMA fast; CREATE UNLOGGED TABLE fast.sessions AS SELECT 1 AS id;
         CREATE TABLE people (id int); ALTER TABLE people OWNER TO shop;
         CREATE TABLE staff (salary int) INHERITS (people); INSERT INTO staff VALUES (1, 1);
         CREATE TABLE places (id int); CREATE TABLE towns () INHERITS (places); INSERT INTO towns VALUES (1);
@@ -247,6 +248,8 @@ def test_table_that_lacks_rows_is_no_success_and_replaces_nothing(shared: Cluste
     assert (done.code, re.findall(r"has (\d+) rows", done.out)) == (3, ["1", "0"]), done
     assert re.findall(r"public\.(\w+)\s+\(", done.err) == ["spread_far", "spread_fast", "staff"]
     assert not re.search("DROP TABLE|SET SCHEMA", done.out)
+    done = haop(*command, "--schema", "fast")
+    assert (done.code, "unlogged" in done.out, re.search("DROP TABLE|SET SCHEMA", done.out)) == (0, True, None), done
 
     schemas = query(shared, "SELECT count(*) FROM pg_namespace")
     done = haop(*command, "--table", "places")

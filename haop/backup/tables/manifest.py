@@ -54,6 +54,7 @@ class Item:
     listed: bool = False  # a table whose number of rows is printed
     managed_as: str | None = None  # what it was to an extension, such as "hypertable"; the restored one is a plain one
     has_children: bool = False  # by inheritance
+    lacks_rows: bool = False  # it is unlogged, or has gaps
     gaps: Sequence[str] = ()  # the partitions and children whose rows it lacks, each with the reason
 
     @property

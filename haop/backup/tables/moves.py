@@ -37,7 +37,7 @@ def plan_moves(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names:
     }
     kept = existing & {each.key for each in asked if each.kind in RELATIONS}
     # A table that lacks rows is better than none, but must not replace the one that may have them.
-    unfit = {each.unit for each in objects if each.managed_as or (each.gaps and each.key in existing)}
+    unfit = {each.unit for each in objects if each.managed_as or (each.lacks_rows and each.key in existing)}
     barred = {each.unit for each in objects if unfit and unfit & _closure([each.unit], needed)}
     staying = [each for each in asked if each.key in barred]
     # A view on the copy of a table that still exists would show stale rows for ever.

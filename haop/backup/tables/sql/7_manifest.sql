@@ -62,6 +62,7 @@ SELECT jsonb_build_object(
             'has_children', coming.key IN (
                 SELECT key FROM families JOIN pg_class ON pg_class.oid = head AND relkind = 'r'
                 WHERE member <> head AND member IN (TABLE relations)),
+            'lacks_rows', coming.key IN (SELECT key FROM gaps),
             'gaps', ARRAY(SELECT description FROM gaps WHERE gaps.key = coming.key AND member <> head ORDER BY 1)
         )
         FROM coming JOIN units USING (whole) LEFT JOIN wanted ON wanted.key = unit
