@@ -1,5 +1,6 @@
 """`haop up --from-backup`: recreates a cluster that has lost all its data from its backups."""
 
+import logging
 import secrets
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -28,6 +29,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
+_LOG = logging.getLogger(__name__)
 _LAST_SEGMENTS = 8  # segments to scan for the last commit of a lineage
 _TIMELINE = "timeline-"
 
@@ -270,15 +272,16 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
         store = OffsiteStore.of(cluster) if found.empty and Offsite.name in spec.sidecars else None
         if store:
             cluster.runtime.start(store.service)
+        elif Offsite.name in spec.sidecars and request.target == Target():
+            _LOG.warning(
+                "only %s is read. If that folder is an older copy, as from a snapshot of the machine, the offsite "
+                "store has later commits: to restore those, name an empty folder as backup.repository",
+                found.folder,
+            )
         origin = Origin(service, store, progress)
         with _with_offsite_hint(cluster, offered=store is None):
             recovery = origin.recovery(request)
             recovery.stage(node, progress, "primary", note_of_new_cluster(recovery))
-        if not store and Offsite.name in spec.sidecars and request.target == Target():
-            recovery.warnings.append(
-                f"only {found.folder} was read; if that folder is an older copy, as from a snapshot of the machine, "
-                "the offsite store has later commits: haop backup list --offsite"
-            )
         outcome.detail = recovery.choice.summary
         service.run("restored")
         replacement.begin(cluster.project, "up --from-backup", are_older=True)

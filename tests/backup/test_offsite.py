@@ -148,7 +148,7 @@ def test_restore_from_an_older_copy_of_the_repository_names_the_store(shop, haop
     snapshot.rename(place)
     done = haop(*where, "up", "--from-backup", "--yes")
     assert rows(shop) == {*range(1, 11)}
-    assert "the offsite store has later commits: haop backup list --offsite" in done.err
+    assert "the offsite store has later commits" in " ".join(done.err.split())
     sync_offsite(shop)
     assert newest in haop(*where, "backup", "list", "--offsite", "--json").out
 
