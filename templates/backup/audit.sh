@@ -57,5 +57,3 @@ SELECT format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), :'reader
 SQL
     (PGOPTIONS=$options as_owner -c "$2")
 }
-
-{% include 'common/read_values.sh' %}

@@ -23,7 +23,7 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 #   separate NOTE           the same; its subscriptions lose their slots, whose changes belong to the original
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
-#   audit DATABASE QUERY    checks all indexes, prints the rows, and deletes the data directory
+#   audit DATABASE QUERY    checks the data as audit.sh says, and deletes the data directory
 #
 # If a backup differs from its manifest, it prints the line "damaged ID" to standard error.
 recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest number of a timeline, purpose
@@ -68,10 +68,6 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
         primary | separate | standby) finish "${2:-}" ;;
         *) if [ "$gentle" ]; then shrink_copy; fi ;;
     esac
-}
-
-backup_chain() {  # ID: the backup and its parents, the oldest first, each with its size in KiB
-    list_backups | sort -r | awk -v wanted="$1" '$1 == wanted { print $1, $6; wanted = $2 }' | sort
 }
 
 space_for() {  # ID: the KiB that its restore needs. Without hard links, the backups of a chain need space in addition to the result
@@ -335,20 +331,4 @@ SQL
         if ! psql_in_copy -d "postgresql:///$address" -c 'SELECT count(*) FROM pg_class' </dev/null >/dev/null 2>&1; then echo "unopened $name"; fi
     done <"$private/databases"
     maintain_copy -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
-}
-
-audit() {
-    if "${bin}pg_amcheck" --host "$private" --username postgres --no-password --all --install-missing >&2; then
-        echo whole
-    else
-        echo damaged
-    fi
-    owner=haop_reader_$$  # not the superuser: see table
-    export PGDATABASE="$1"  # an option would take a name with "=" for a connection string
-    psql_in_copy -v reader="$owner" >&2 <<'SQL'
-CREATE ROLE :"reader" LOGIN;
-GRANT pg_read_all_data TO :"reader";
-SELECT format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), :'reader') \gexec
-SQL
-    as_owner -c "$2"
 }
