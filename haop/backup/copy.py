@@ -140,10 +140,8 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
     if spec.name == old.name:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}
-    if "pg_cron" in parameters.get("shared_preload_libraries", ""):
-        # Older versions of pg_cron lack the first setting; with the second, their jobs cannot log in.
-        parameters |= {"cron.launch_active_jobs": "off", "cron.use_background_workers": "off"}
-    compose = replace(spec.compose, image=options.image)
+    parameters |= _without_jobs(parameters.get("shared_preload_libraries", ""))
+    compose = replace(spec.compose, image=options.image, platform=old.compose.platform)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)
     files = rendering.project(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
@@ -151,6 +149,24 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
     if old.local.user and runtime == "local":
         files[CONFIG] = toml_text.with_table(files[CONFIG], "local", {"user": old.local.user})
     return files
+
+
+def _without_jobs(preloaded: str) -> dict[str, str]:
+    """The settings that keep these libraries from running jobs. A retention job would drop the restored rows.
+
+    >>> _without_jobs("timescaledb, pg_partman_bgw")
+    {'timescaledb.max_background_workers': '0', 'shared_preload_libraries': 'timescaledb'}
+    """
+    settings: dict[str, str] = {}
+    if "pg_cron" in preloaded:
+        # Older versions of pg_cron lack the first setting; with the second, their jobs cannot log in.
+        settings |= {"cron.launch_active_jobs": "off", "cron.use_background_workers": "off"}
+    if "timescaledb" in preloaded:
+        settings["timescaledb.max_background_workers"] = "0"
+    if "pg_partman_bgw" in preloaded:  # this library is only the worker
+        others = (each.strip() for each in preloaded.split(",") if "pg_partman_bgw" not in each)
+        settings["shared_preload_libraries"] = ",".join(others)
+    return settings
 
 
 def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsite) -> Cluster:

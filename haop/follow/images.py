@@ -35,7 +35,8 @@ def find(docker: Containers, *references: str) -> Image | None:
             found = docker.client.inspect_image(name)  # type: ignore[no-untyped-call]
         content = [found["RootFS"].get("Layers"), *((found.get("Config") or {}).get(key) or None for key in _BEHAVIOUR)]
         fingerprint = hashlib.sha256(json.dumps(content).encode()).hexdigest()
-        return Image(name=name, id=found["Id"], fingerprint=fingerprint, published=tuple(found["RepoDigests"] or ()))
+        published, platform = tuple(found["RepoDigests"] or ()), f"{found['Os']}/{found['Architecture']}"
+        return Image(name=name, id=found["Id"], fingerprint=fingerprint, published=published, platform=platform)
     return None
 
 
@@ -63,7 +64,7 @@ def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
 def provide(docker: Containers, remote: Remote | None, image: Image, name: str, report: Callable[[str], None]) -> None:
     """Give the source's image this name here. Raises `HaopError` if neither a registry nor `remote` has it."""
     if "@" in name:  # only a pull gives an image its digest
-        compose.pull(name, None, report)
+        compose.pull(name, None, report, image.platform)
     else:
         docker.tag(_fetch(docker, remote, image, report), name)
 
@@ -93,7 +94,7 @@ def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Call
     why = "no registry has it"
     for published in image.published:
         try:
-            compose.pull(published, None, report)
+            compose.pull(published, None, report, image.platform)
         except CommandFailed as error:
             why = error.reason
         if is_same(docker, published, image):

@@ -18,6 +18,7 @@ class Image:
     id: str
     fingerprint: str  # the same on each machine, whereas the ID depends on the engine's store
     published: tuple[str, ...]  # its names in registries, with their digests
+    platform: str | None = None  # a digest may stand for the images of several
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

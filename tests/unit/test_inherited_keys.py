@@ -47,7 +47,7 @@ KEYS = [
     ("compose.image", "postgis/postgis:18-3.6", BOTH, COMPOSE, HOSTS),
     ("compose.init_scripts", "initdb.d", NEITHER, COMPOSE, HOSTS),
     ("compose.memory", "3g", NEITHER, COMPOSE, HOSTS),
-    ("compose.platform", "linux/amd64", MOVE, COMPOSE, HOSTS),
+    ("compose.platform", "linux/amd64", BOTH, COMPOSE, HOSTS),
     ("compose.shm_size", "1g", MOVE, COMPOSE, HOSTS),
     ("database.extensions", ["citext"], BOTH),
     ("database.name", "shop", BOTH),
