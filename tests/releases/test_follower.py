@@ -1,4 +1,4 @@
-"""An application that 0.3.0 has given a second machine is upgraded, one machine after the other."""
+"""An application that a release has given a second machine is upgraded, one machine after the other."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from haop.system.waiting import wait_until
 from tests.conftest import require_hosts
 from tests.journeys.forge import has_file, rows_on_follower, two_hosts
 from tests.journeys.owner import Shell
-from tests.releases.versions import released
+from tests.releases.versions import LAST, released
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -16,14 +16,15 @@ _BUILD_IMAGES = "from tests.journeys.test_without_haop import images; print(*ima
 
 
 @pytest.fixture
-def forge():
+def forge(request):
     require_hosts()
-    with released(WITHOUT_FILES) as release:
+    with released(request.param) as release:
         images = Shell(None, release.root).run(release.python, "-c", _BUILD_IMAGES).split()
         with two_hosts(images, release.root) as made:
             yield made
 
 
+@pytest.mark.parametrize("forge", [WITHOUT_FILES], indirect=True)
 @pytest.mark.parametrize("upgraded_first", ["follower", "source"])
 def test_pair_works_with_one_side_upgraded_and_gets_the_files_with_both(forge, upgraded_first):
     first, second = forge.shells
@@ -38,6 +39,18 @@ def test_pair_works_with_one_side_upgraded_and_gets_the_files_with_both(forge, u
     upgrade(late)
     assert "extends:" not in second.file(OVERRIDE).read_text(), "the follower has the lines of this version"
     get_the_files(forge, first, second)
+
+
+@pytest.mark.parametrize("forge", [LAST], indirect=True)
+def test_files_are_copied_both_ways_with_one_side_upgraded(forge):
+    first, second = forge.shells
+    first.haop("adopt", "db", "--yes")
+    second.haop("follow", first.url, "--files", "--yes")
+    upgrade(second)
+    for old, new in ((first, second), (second, first)):
+        assert_streams(forge, old, new)
+        new.haop("promote", "--yes", "--start-application")
+        assert forge.await_application(new).read() == set(forge.uploads)
 
 
 def follow_with_the_release(first, second):
