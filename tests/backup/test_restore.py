@@ -175,3 +175,12 @@ def test_backup_without_repository_explains_the_setup(haop: Haop) -> None:
     assert done.code == 2
     assert "this cluster has no backups" in done.err
     assert "[backup]" in done.err
+
+
+def test_restore_point_without_a_backup_says_so(runtime, haop):
+    with archived(runtime) as cluster:
+        where = ("-C", str(cluster.project.root))
+        assert "cannot be restored" in haop(*where, "restore-point", "early").err
+        assert haop(*where, "backup").code == 0
+        done = haop(*where, "restore-point", "early")
+        assert (done.code, done.err) == (0, "")

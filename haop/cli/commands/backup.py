@@ -187,4 +187,9 @@ def restore_point(
 
     if not _POINT.fullmatch(name):
         raise Refused(f"a restore point cannot be called {name!r}", hint="letters, digits, dots, dashes, underscores")
-    show(f"restore point {name}: {commands.restore_point(open_cluster(ctx), name)}")
+    cluster = open_cluster(ctx)
+    lsn = commands.restore_point(cluster, name)
+    if not commands.contents(cluster).health.restorable:
+        hint = "take a backup: haop backup; then repeat this command"
+        Terminal().warn("this point cannot be restored: no usable backup is older", hint)
+    show(f"restore point {name}: {lsn}")
