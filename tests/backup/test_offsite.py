@@ -134,7 +134,7 @@ def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, ha
     assert support.sql(again, support.primary_of(again), "SELECT count(*) FROM ledger", database="shop") == [(20,)]
 
 
-def test_restore_from_an_older_copy_of_the_repository_names_the_store(shop, haop):
+def test_restore_from_an_older_copy_of_the_repository_names_the_store(shop, haop, caplog):
     where, place = ("-C", str(shop.project.root)), repository(shop)
     start_offsite(haop, shop)
     sync_offsite(shop)
@@ -146,9 +146,9 @@ def test_restore_from_an_older_copy_of_the_repository_names_the_store(shop, haop
     sync_offsite(shop)
     lose_all_disks(haop, shop)
     snapshot.rename(place)
-    done = haop(*where, "up", "--from-backup", "--yes")
+    haop(*where, "up", "--from-backup", "--yes")
     assert rows(shop) == {*range(1, 11)}
-    assert "the offsite store has later commits" in " ".join(done.err.split())
+    assert "the offsite store has later commits" in caplog.text
     sync_offsite(shop)
     assert newest in haop(*where, "backup", "list", "--offsite", "--json").out
 

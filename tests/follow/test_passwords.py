@@ -52,7 +52,7 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
     server = {"shop": data}
     monkeypatch.setattr(roles, "verifiers", lambda *_: dict(server))
     monkeypatch.setattr(roles, "matches", lambda verifier, _, password: verifier == password)
-    monkeypatch.setattr(roles, "ensure_passwords", lambda _, wanted: server.update(wanted))
+    monkeypatch.setattr(roles, "ensure_passwords", lambda _, wanted: server.update(wanted) or [])
     monkeypatch.setattr(of_application.databases, "primary", nullcontext)
     monkeypatch.setattr(of_application, "of_stack", lambda _: [*stack])
     for password in env:

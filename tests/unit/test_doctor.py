@@ -531,6 +531,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "operations/wishes.py",
         "follow/application/coverage.py",
         "follow/application/findings.py",
+        "follow/application/stale_services.py",
         "follow/findings.py",
         "follow/unfinished.py",
         "model/finding.py",
