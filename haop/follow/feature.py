@@ -172,7 +172,7 @@ def _of_images(cluster: Cluster, own: Relation) -> Iterator[Finding]:
 
     project, docker, link = cluster.project, cluster.runtime.containers(LINK), link_of(cluster.project.spec)
     if own.stage is Stage.FOLLOWER:
-        stale = service_images.ServiceImages(project, docker).stale()
+        stale = service_images.ServiceImages(project, docker).at_risk()
         yield from service_images.findings(stale, own, copies_files=bool(link and link.files))
     else:
         yield from stale_services.findings(project, own, docker)

@@ -35,7 +35,7 @@ def renew(project: Project, own: Relation, docker: Containers) -> ServicesReport
     if own.stage is Stage.SOURCE and not stopping.stopped_services(project):  # a hand-over needs what ran
         report = replace(before, services=observe(docker, lines, places.copied(project), before.services or ()))
     elif own.stage is Stage.FOLLOWER:
-        report = replace(before, stale=services_of(ServiceImages(project, docker).stale()))
+        report = replace(before, stale=services_of(ServiceImages(project, docker).at_risk()))
     if report != before:
         report = replace(report, at=max(time.time(), before.at + 0.001))  # the clock may be set back
         running_services.write_own(project.records, report)

@@ -64,6 +64,11 @@ class ServiceImages:
             among = {each.name: each for each in (*as_on_source, *self.to_start())}.values()
         return [each for each in among if not images.is_same(self._docker, each.name, each.image)]
 
+    def at_risk(self) -> list[Needed]:
+        """As `stale`, without the images that are here and only lack their name, as after a rename of the folder."""
+        docker = self._docker
+        return [each for each in self.stale() if docker.has_image(each.name) or not docker.has_image(each.image.id)]
+
     def renew(self, stale: Iterable[Needed], url: str | None, progress: Progress) -> dict[Needed, str]:
         """Get these images from their registries, or through ssh from `url`. Returns the failures, with reasons."""
         failures = {}
