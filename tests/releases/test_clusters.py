@@ -202,13 +202,16 @@ def test_an_adopted_stack_works_before_and_after_its_first_up(commit, folder):
         assert stack.await_sql(ROWS) == "1000"
 
         lines, service = folder / "compose.override.yaml", f"{stack.name}-db-1"
-        former = lines.read_text()
+        former, started = lines.read_text(), ("inspect", "--format={{.State.StartedAt}}", service)
+        before = docker(*started).strip()
         CURRENT.run(folder, "up", "--yes")
         (converted,) = json.loads(docker("inspect", service))
         assert {mount["Type"] for mount in converted["Mounts"]} == {"volume"}
         assert converted["Image"] == docker("inspect", "--format={{.Image}}", f"{stack.name}-ha-db1-1").strip()
         stack.compose("up", "--detach", "--wait")
-        assert docker("inspect", "--format={{.Id}}", service).strip() == converted["Id"], "a second interruption"
+        during, after = converted["State"]["StartedAt"], docker(*started).strip()
+        # `haop up` must replace a container with `extends`; a newer one serves until the owner's next deployment.
+        assert during == (after if commit in {THIRD, FOURTH} else before), "a second interruption"
 
         lines.write_text(former)  # as a checkout does
         stack.compose("up", "--detach", "--wait")
