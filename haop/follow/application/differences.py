@@ -62,7 +62,7 @@ class Comparison:
     note: Callable[[str], None]
 
     def run(self, history: History, suspects: Suspects, acknowledged: Container[float]) -> Differences:
-        """Also enters the files that are the same into the manifest, whoever has copied them."""
+        """Return the differences from the source, and record each identical file in the manifest."""
         found, local, manifest = Differences(), self.local, self.manifest
         entries = self._list(found, suspects)
         if not found.files and local.is_compose_folder and any(map(local.is_file, entries)):
