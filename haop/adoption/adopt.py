@@ -16,11 +16,11 @@ from pathlib import Path
 from haop.adoption import (
     accounts,
     application,
-    current_lines,
     dump,
     findings,
     override,
-    placeholder,
+    override_refresh,
+    placeholder_volume,
     plan,
     problems,
     proof,
@@ -131,7 +131,7 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
             raise _undone(cluster, progress, error) from error
         state = state.save(folder, done=True)
         if state.override and not state.is_marked:
-            placeholder.mark(cluster, state)
+            placeholder_volume.mark(cluster, state)
         with alongside(lambda: _remember_image(cluster, state)):
             apply(Cluster.of(load(folder)), NO_PROGRESS, {})  # the applied copy has the record, for `haop join`
     return assessment
@@ -170,7 +170,7 @@ def _take_over(
         apply(cluster, progress)
         state = _with_present_container(state, docker).save(folder)
     if lines := state.override:
-        current_lines.provide_volume(cluster, progress)
+        override_refresh.provide_volume(cluster, progress)
         if not state.done:
             with progress.step(f"write {Path(lines.file).name}"):
                 override.write(lines, state.taken.volume)
@@ -286,7 +286,7 @@ def _abandon(cluster: Cluster, state: Record) -> None:
     with connect_client() as docker, tolerated("containers or volumes of the rehearsal may be left"):
         cluster.runtime.down(volumes=True, report=lambda _: None)
         if state.override:
-            docker.remove_volume(placeholder.name(state.override))
+            docker.remove_volume(placeholder_volume.name(state.override))
         if state.dump:
             docker.remove_volume(cluster.project.spec.application.volumes["db1"])
     for name in (STACK, STATE):

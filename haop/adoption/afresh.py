@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from haop.adoption import placeholder
+from haop.adoption import placeholder_volume
 from haop.adoption.container import connect_client
 from haop.adoption.record import OldContainer, Record
 from haop.adoption.service import start as start_service
@@ -89,7 +89,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Asses
                 if service.database not in _KEPT:
                     _run_each(link, _CREATE, service.database, service.login)
             _run_init_scripts(cluster.project.stack, service)
-        placeholder.mark(cluster, state)
+        placeholder_volume.mark(cluster, state)
         replacement.begin(cluster.project, "adopt --afresh")
         return up.up(cluster, progress)
 

@@ -10,7 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import hand_over, override, placeholder, renamed, start
+from haop.adoption import hand_over, override, placeholder_volume, renamed, start
 from haop.adoption.container import connect_client
 from haop.adoption.image import declared
 from haop.adoption.record import Override, Record
@@ -48,7 +48,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         return
     with connect_client() as docker:
         yield from _replaced(state.override, docker.of_service(state.override))
-    at = placeholder.deleted_at(cluster, state)
+    at = placeholder_volume.deleted_at(cluster, state)
     if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):
         advice = "for an empty one: haop adopt --afresh"
         yield _note(

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from haop.adoption import application, current_lines, override, renamed, start
+from haop.adoption import application, override, override_refresh, renamed, start
 from haop.adoption.container import connect_client
 from haop.adoption.record import ComposeProject, Override, Record
 from haop.cluster import Cluster
@@ -18,7 +18,7 @@ from haop.endpoint import rehearsal, running
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
-from haop.project import CONFIG, Project, adopted_projects, claims, load, load_folder, moved, own_folder
+from haop.project import CONFIG, Project, adopted_projects, claims, load, load_folder, moved, project_folder
 from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
 
@@ -76,7 +76,7 @@ def follow_folder(project: Project, progress: Progress) -> None:
         state = Record.read(folder)
         if state and (departure := moved.departure(load(folder))) and Path(departure.to) == root:
             old = renamed.follow(Cluster.of(load_folder(folder)), state, progress, successor=root).project
-            own_folder.claim(old)
+            project_folder.claim(old)
             moved.set_departure(old, departure)  # with the new path
     record(project).write(override.rewrite(renamed.lines_beside(root, lines), root))
 
@@ -99,7 +99,7 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
 def lead_to(cluster: Cluster, progress: Progress) -> None:
     """Let the lines name this cluster, and replace the service's container. Its clients wait for a primary."""
     if (lines := lines_of(cluster.project)) and override.is_written(lines):
-        current_lines.provide_volume(cluster, progress)
+        override_refresh.provide_volume(cluster, progress)
         with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
             override.put(lines, _text_for(cluster.project, lines))
             with claims.claim(cluster.project, cluster.project.spec.application.sidecars):
@@ -148,7 +148,7 @@ def join(cluster: Cluster, folder: Path) -> None:
 
 
 def _text_for(project: Project, lines: Override) -> str:
-    return override.naming(current_lines.of(project, lines), project.root).text
+    return override.naming(override_refresh.of(project, lines), project.root).text
 
 
 def _has_other_cluster(project: Project, lines: Override) -> bool:

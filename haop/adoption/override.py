@@ -11,10 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application, override_text
-from haop.adoption.markers import END, LINES
+from haop.adoption import application
 from haop.adoption.record import AdoptedVolume, ComposeProject, OldContainer, OldServer, Override
-from haop.endpoint import guest
+from haop.application import override_text
+from haop.application.markers import END, LINES
+from haop.endpoint import adopted_service
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.named_folder import folder_in
@@ -51,7 +52,7 @@ def plan(
     variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
     if old.user == "postgres" and "PGUSER" not in old.environment:  # the role that psql had without -U
         variables["PGUSER"] = "postgres"
-    keys = dict(guest.KEYS)
+    keys = dict(adopted_service.KEYS)
     if old.has_health_check and not config.get("healthcheck", {}).get("test"):
         # The image's check may look for the server's process or files, and other services may wait for it.
         keys["healthcheck"] = {"test": ["CMD", "pg_isready", "--host=127.0.0.1", f"--port={server.port}"]}

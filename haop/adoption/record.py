@@ -322,7 +322,7 @@ class Record:
     postgres: int | None = None  # the cluster's first version; older releases did not record it
     image: str = ""  # of the old container, as the user wrote it; the same
     restart_policy: str | None = None  # of the old container; the same
-    is_marked: bool = False  # see `haop.adoption.placeholder`
+    is_marked: bool = False  # see `haop.adoption.placeholder_volume`
     prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
     done: bool = False

@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.adoption import adopt, application, current_lines, gitignore, hand_over, override, start
+from haop.adoption import adopt, application, gitignore, hand_over, override, override_refresh, start
 from haop.adoption.container import connect_client
 from haop.adoption.lost_folder import LostFolder
 from haop.adoption.record import OldContainer, Override, Record, Start
@@ -103,8 +103,8 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
         if not (project.spec.follows or project.spec.hosts):
             unfinished.require_allowed(project, "up", changing=True)
             apply(cluster, progress)  # `haop down` removes the network that the service needs
-        current_lines.provide_volume(cluster, progress)
-        lines = current_lines.of(project, repair.start.lines)
+        override_refresh.provide_volume(cluster, progress)
+        lines = override_refresh.of(project, repair.start.lines)
         with progress.step(f"write {Path(lines.file).name}"), defer_signals():
             override.move(repair.present, lines, repair.record.taken.volume)
             record = _save(repair, project, lines)

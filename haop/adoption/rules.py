@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network
 from typing import Any
 
-from haop.adoption import surroundings
+from haop.adoption import container_settings
 from haop.adoption.record import (
     NOTE,
     Account,
@@ -116,7 +116,7 @@ def decide(
         database=database.name,
         owner=owner,
         parameters=parameters,
-        compose=surroundings.of_nodes(compose, old, server, taken),
+        compose=container_settings.of_nodes(compose, old, server, taken),
         endpoint=_endpoint(old, server, choices) if choices.in_place else ProxySpec(port=0, replica_port=0),
     )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
@@ -132,7 +132,7 @@ def decide(
         container=old,
         taken=taken,
         spec=spec,
-        environment=environment | surroundings.variables(old),
+        environment=environment | container_settings.variables(old),
         accounts=tuple(accounts.values()),
         remarks=(
             *_access_remarks(server, spec, database, known),
@@ -141,7 +141,7 @@ def decide(
                 if choices.in_place
                 else _address_remarks(old, server, spec)
             ),
-            *surroundings.remarks(old, server, spec.compose, taken, choices.service),
+            *container_settings.remarks(old, server, spec.compose, taken, choices.service),
             *(() if choices.in_place else _volume_remarks(old, taken)),
             *_archive_remarks(spec),
             *_reader_remarks(old, spec),
@@ -161,7 +161,7 @@ def with_new_password(
 
 
 def _valid_in_env(known: Mapping[str, str]) -> dict[str, str]:
-    return {role: password for role, password in known.items() if surroundings.VALID_IN_ENV.fullmatch(password)}
+    return {role: password for role, password in known.items() if container_settings.VALID_IN_ENV.fullmatch(password)}
 
 
 def _endpoint(old: OldContainer, server: OldServer, choices: Choices) -> ProxySpec:

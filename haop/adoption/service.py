@@ -5,12 +5,20 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.adoption import application, copy, current_lines, findings, hand_over, override, placeholder
+from haop.adoption import (
+    application,
+    copied_folder,
+    findings,
+    hand_over,
+    override,
+    override_refresh,
+    placeholder_volume,
+)
 from haop.adoption.container import connect_client
 from haop.adoption.record import Override, Record
 from haop.cluster import Cluster
 from haop.docker.containers import ADOPTED, GUEST
-from haop.endpoint import guest
+from haop.endpoint import adopted_service
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import CommandFailed, HaopError
@@ -31,16 +39,16 @@ def update_lines(cluster: Cluster, progress: Progress) -> bool:
     if current != lines:
         hand_over.remember(project, current)
     # A deployment may run from a new checkout each time, which has the lines as they were committed.
-    here = copy.with_paths_in(project.root.parent, lines, project.root.name)
+    here = copied_folder.with_paths_in(project.root.parent, lines, project.root.name)
     if here.file != lines.file and override.named_folder(here) == project.root:
         _updated(cluster, here, progress)
     return current.text != before
 
 
 def _updated(cluster: Cluster, lines: Override, progress: Progress) -> Override:
-    current = current_lines.of(cluster.project, lines)
+    current = override_refresh.of(cluster.project, lines)
     if current.text != override.written(lines):
-        current_lines.provide_volume(cluster, progress)
+        override_refresh.provide_volume(cluster, progress)
         with progress.step(f"update haop's lines in {os.path.relpath(lines.file, cluster.project.root.parent)}"):
             override.update(current)
     return current
@@ -66,16 +74,16 @@ def renew(cluster: Cluster, progress: Progress) -> None:
         with progress.step(f"replace the container of {lines.service}"):
             _replace(cluster, lines, progress, is_running=found["State"] == "running")
     if state and (is_lost or not state.is_marked):
-        placeholder.mark(cluster, replace(state, override=hand_over.lines_of(project)))
+        placeholder_volume.mark(cluster, replace(state, override=hand_over.lines_of(project)))
 
 
 def renew_on_follower(cluster: Cluster, progress: Progress) -> None:
     """Create the container, so that a promotion only has to start it."""
     if not ((lines := hand_over.lines_of(cluster.project)) and override.is_written(lines)):
         return
-    current_lines.provide_volume(cluster, progress)
+    override_refresh.provide_volume(cluster, progress)
     found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
-    if update_lines(cluster, progress) or not found or guest.SETTINGS not in found["Config"]["Labels"]:
+    if update_lines(cluster, progress) or not found or adopted_service.SETTINGS not in found["Config"]["Labels"]:
         with progress.step(f"create the service {lines.service}"):
             if found and found["State"]["Running"]:
                 ENDPOINT.stop(cluster)
@@ -88,7 +96,7 @@ def _needs_replacement(cluster: Cluster, lines: Override, labels: Mapping[str, s
     spec = cluster.project.spec
     if GUEST not in labels:  # it was started without the lines; a finding says so
         return False
-    if guest.SETTINGS not in labels or labels.get(ADOPTED) != lines.project.name:
+    if adopted_service.SETTINGS not in labels or labels.get(ADOPTED) != lines.project.name:
         return True
     if spec.hosts:
         return False

@@ -14,8 +14,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application, override, override_text, renamed, scripts
+from haop.adoption import application, override, renamed, scripts
 from haop.adoption.record import ComposeProject, Override, Remark, Start
+from haop.application import override_text
 from haop.errors import CommandFailed, Refused
 from haop.model.hint import Hint
 from haop.project import ENV

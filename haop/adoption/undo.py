@@ -11,7 +11,7 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from haop.adoption import application, destination, dump, override, placeholder, renamed, rules, service
+from haop.adoption import application, destination, dump, override, placeholder_volume, renamed, rules, service
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.record import NOTE, AdoptedVolume, OldContainer, OldServer, Record
 from haop.adoption.unfinished import undone_marker
@@ -24,7 +24,7 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
-from haop.project import CONFIG, ENV, STATE, applied, guard_hold, relation
+from haop.project import CONFIG, ENV, STATE, applied, guard_hold, pairing
 from haop.project.audit import audited
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
@@ -46,7 +46,7 @@ def plan(cluster: Cluster, progress: Progress) -> Record:
     if not (state := Record.read(root)):
         back = "first return to one machine: haop move --back" if spec.hosts and spec.application.service else None
         raise Refused(f"the cluster in {root} was not made by haop adopt", hint=back)
-    if follower := relation.follower_of(cluster.project.records):
+    if follower := pairing.follower_of(cluster.project.records):
         raise Refused(f"{follower} follows this cluster", hint="first end that: haop follow --stop")
     if (lines := state.override) and override.is_written(lines) and override.is_for_hosts(lines):
         hint = "first return to this cluster: haop move --back"
@@ -183,7 +183,7 @@ def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | Non
                 own = (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER, ADMIN)
                 docker.drop_roles(old, own, created)
             if state.override:
-                docker.remove_volume(placeholder.name(state.override))
+                docker.remove_volume(placeholder_volume.name(state.override))
             _prepare_deletion(cluster)
             if cluster.project.is_applied or cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, report=lambda _: None)

@@ -15,13 +15,13 @@ In the Patroni image (compose/patroni/Dockerfile):
     maintenance  the database of haop's and Patroni's sessions
     rewind    wraps pg_rewind for Patroni
     clone     wraps pg_basebackup for Patroni
-    keeper    keeps the WAL that these two discard, and reports lost commits; `diverged_wal` finds that WAL
+    wal_saver keeps the WAL that these two discard, and reports lost commits; `diverged_wal` finds that WAL
     last_primary  Patroni's callback: marks the primary, so that the loss of its data is reported
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
 The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
-programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `keeper`,
+programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `wal_saver`,
 `maintenance`, `statistics`, and `slots` and `docker_socket`, which the guard runs, too.
 
 Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:

@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from haop.agent import diverged_wal, etcd, keeper, last_primary, start
+from haop.agent import diverged_wal, etcd, last_primary, start, wal_saver
 
 _RETRY_SECONDS = 5.0
 
@@ -29,20 +29,20 @@ def account_for_old_data(config: etcd.Document, conninfo: str) -> None:
             (keep_wal if has_wal else last_primary.report_missing_data)(config, conninfo)
             break
         except subprocess.CalledProcessError:
-            keeper.log("the clone waits for a primary")
+            wal_saver.log("the clone waits for a primary")
             time.sleep(_RETRY_SECONDS)
             conninfo = _to_leader(keys, conninfo)
         except OSError as error:  # a bad disk is a usual reason for a clone
             if not is_readable:
                 raise
-            keeper.log(f"the WAL of {node} cannot be kept: {error}")
+            wal_saver.log(f"the WAL of {node} cannot be kept: {error}")
             is_readable = False
     last_primary.unmark(config)
 
 
 def _to_leader(keys: etcd.Keys, conninfo: str) -> str:
     """The same connection string for the present leader: there may have been a failover."""
-    state = keeper.read(keys, "leader", "members/")
+    state = wal_saver.read(keys, "leader", "members/")
     address = urlsplit(json.loads(state.get(f"members/{state.get('leader')}", "{}")).get("conn_url", ""))
     others = re.sub(r"\b(host|port)=\S+", "", conninfo).strip()
     return f"{others} host={address.hostname} port={address.port}" if address.hostname else conninfo
@@ -50,18 +50,18 @@ def _to_leader(keys: etcd.Keys, conninfo: str) -> str:
 
 def keep_wal(config: etcd.Document, conninfo: str) -> None:
     """By hard links, which need no space: the data directory is deleted next."""
-    if not (wal := keeper.find(config, conninfo)):
+    if not (wal := wal_saver.find(config, conninfo)):
         return
     try:
-        keeper.keep(config, wal, os.link)
+        wal_saver.keep(config, wal, os.link)
     except OSError:  # the disk may be too full even for a folder
         shutil.rmtree(Path(config["postgresql"]["data_dir"], "base"), ignore_errors=True)
         try:
-            keeper.keep(config, wal, os.link)
+            wal_saver.keep(config, wal, os.link)
         except OSError as error:
-            keeper.log(f"the WAL of {config['name']} cannot be kept: {error}")
-            if loss := keeper.acknowledged_loss(config, wal, kept=None):
-                keeper.report(etcd.Keys.of_patroni(config), loss)
+            wal_saver.log(f"the WAL of {config['name']} cannot be kept: {error}")
+            if loss := wal_saver.acknowledged_loss(config, wal, kept=None):
+                wal_saver.report(etcd.Keys.of_patroni(config), loss)
 
 
 def remove(data: Path) -> None:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from haop.agent import diverged_wal, etcd, keeper, start
+from haop.agent import diverged_wal, etcd, start, wal_saver
 from haop.agent.diverged_wal import Span
 
 _POLL_SECONDS = 2.0
@@ -20,14 +20,14 @@ def mark(config: etcd.Document) -> None:
     keys, data = etcd.Keys.of_patroni(config), Path(config["postgresql"]["data_dir"])
     newest = max((int(path.stem, 16) for path in data.glob("pg_wal/" + "[0-9A-F]" * 8 + ".history")), default=1)
     timeline = newest + 1 if (data / "standby.signal").exists() else newest
-    value = json.dumps({"system": keeper.read(keys, "initialize").get("initialize"), "timeline": timeline})
-    keeper.write(keys, _key(config), value)
+    value = json.dumps({"system": wal_saver.read(keys, "initialize").get("initialize"), "timeline": timeline})
+    wal_saver.write(keys, _key(config), value)
 
 
 def unmark_once_following(config: etcd.Document) -> None:
     """Not at the start as a standby: its WAL may still be the only copy. Patroni's next callback ends this one."""
     keys, folder = etcd.Keys.of_patroni(config), Path(config["postgresql"]["data_dir"], "pg_wal")
-    if not (found := keeper.read(keys, _key(config)).get(_key(config))):
+    if not (found := wal_saver.read(keys, _key(config)).get(_key(config))):
         return
     while _timeline(folder) <= json.loads(found)["timeline"]:
         time.sleep(_POLL_SECONDS)
@@ -35,7 +35,7 @@ def unmark_once_following(config: etcd.Document) -> None:
 
 
 def unmark(config: etcd.Document) -> None:
-    keeper.write(etcd.Keys.of_patroni(config), _key(config), None)
+    wal_saver.write(etcd.Keys.of_patroni(config), _key(config), None)
 
 
 def report_missing_data(config: etcd.Document, conninfo: str) -> None:
@@ -45,14 +45,14 @@ def report_missing_data(config: etcd.Document, conninfo: str) -> None:
         subprocess.CalledProcessError: the server at `conninfo` does not answer.
     """
     keys, node = etcd.Keys.of_patroni(config), config["name"]
-    state = keeper.read(keys, _key(config), "losses/covered/", *keeper.SYNC_KEYS)
+    state = wal_saver.read(keys, _key(config), "losses/covered/", *wal_saver.SYNC_KEYS)
     marked = json.loads(state.get(_key(config), "null"))
-    if not marked or marked["system"] != state.get("initialize") or keeper.commits_waited(state, marked["timeline"]):
+    if not marked or marked["system"] != state.get("initialize") or wal_saver.commits_waited(state, marked["timeline"]):
         return
-    span = last_shared(keeper.history_of(config, conninfo), marked["timeline"])
+    span = last_shared(wal_saver.history_of(config, conninfo), marked["timeline"])
     if span and span.end is not None and f"losses/covered/{span.timeline}-{span.end}" not in state:
         why = f"Patroni promoted a standby that no commit waited for, and {node} has lost its data"
-        keeper.report(keys, keeper.loss_of(node, span.timeline, span.end, None, why))
+        wal_saver.report(keys, wal_saver.loss_of(node, span.timeline, span.end, None, why))
 
 
 def last_shared(primary: Sequence[Span], timeline: int) -> Span | None:

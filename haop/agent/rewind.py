@@ -1,4 +1,4 @@
-"""Wraps pg_rewind for Patroni, and keeps the WAL that it discards (`keeper`) and that the node needs afterwards.
+"""Wraps pg_rewind for Patroni, and keeps the WAL that it discards (`wal_saver`) and that the node needs afterwards.
 
 A rewound node replays from the redo position of the last checkpoint before the timelines diverged. A busy primary has
 removed that WAL long ago, and pg_rewind deletes the files that the primary lacks. So the segments are hard-linked into
@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from haop.agent import keeper, maintenance
+from haop.agent import maintenance, wal_saver
 from haop.agent.diverged_wal import SEGMENTS
 
 PATRONI_CONFIG = Path("/etc/haop/patroni.yml")
@@ -61,9 +61,9 @@ def restore_wal(saved: Path, data: Path, high: int, low: int) -> None:
     for segment in saved.iterdir():
         target, size = data / "pg_wal" / segment.name, segment.stat().st_size
         if size and first <= segment.name[8:] < f"{high:08X}{low // size:08X}" and not target.exists():
-            keeper.sync(segment)
+            wal_saver.sync(segment)
             segment.rename(target)
-    keeper.sync(data / "pg_wal")
+    wal_saver.sync(data / "pg_wal")
 
 
 def main() -> int:
@@ -71,10 +71,10 @@ def main() -> int:
     settings = config["postgresql"]
     try:
         # Copies, not links: after a failed rewind the server would write to these files again.
-        if "-D" in arguments and (wal := keeper.find(config, source_of(arguments))):
-            keeper.keep(config, wal, shutil.copy)
+        if "-D" in arguments and (wal := wal_saver.find(config, source_of(arguments))):
+            wal_saver.keep(config, wal, shutil.copy)
     except (OSError, subprocess.CalledProcessError) as error:
         hint = f"haop rebuild {config['name']} keeps it without a copy"
-        keeper.log(f"cannot keep the WAL that only this node has, so it is not rewound: {error}; {hint}")
+        wal_saver.log(f"cannot keep the WAL that only this node has, so it is not rewound: {error}; {hint}")
         return 1
     return rewind(arguments, Path(settings["bin_dir"]), Path(settings["data_dir"]))

@@ -1,8 +1,8 @@
 """Makes logical replication slots follow the primary, and records those that did not.
 
 PostgreSQL 17 copies a slot to the standbys, but only if its consumer asked for that, and only while several settings
-agree with the roles of the nodes. `Keeper` sees to both. The guard, the watcher of each host and some commands run it;
-several may do so at once.
+agree with the roles of the nodes. `SlotSync` sees to both. The guard, the watcher of each host and some commands run
+it; several may do so at once.
 
 The record of the slots is the comment on the replication role: so a promoted standby has it, for every operator.
 """
@@ -68,7 +68,7 @@ class Node(TypedDict):
 
 
 class Settings(TypedDict):
-    """What a `Keeper` needs to know; a part of watch.json."""
+    """What a `SlotSync` needs to know; a part of watch.json."""
 
     nodes: dict[str, Node]
     role: str  # the replication role
@@ -204,7 +204,7 @@ class _Connection(psycopg.Connection[TupleRow]):
             raise
 
 
-class Keeper:
+class SlotSync:
     """Keeps a session on each node. What does not answer, or fails, is left to the next round."""
 
     def __init__(self, settings: Settings) -> None:

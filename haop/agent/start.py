@@ -45,7 +45,7 @@ def main() -> None:
 def _prepare(data: Path) -> None:
     """A container sees a later mount only after a restart, so it exits instead of waiting."""
     if not data_directory.is_mounted(data):
-        from haop.agent.keeper import log  # noqa: PLC0415 - see above
+        from haop.agent.wal_saver import log  # noqa: PLC0415 - see above
 
         log("the disk of this node's volume is not mounted")
         sys.exit(_NOT_MOUNTED)

@@ -195,13 +195,13 @@ def keep_slots_forever(settings: Settings) -> None:
 
     A host that is cut off from etcd does nothing: its consumers must go on waiting for a standby that may be promoted.
     """
-    keeper = slots.Keeper(settings["slots"])
+    slot_sync = slots.SlotSync(settings["slots"])
     while True:
         try:
             watcher = Watcher(settings)
             while True:
                 if watcher.etcd_kv("range", {"key": watcher.key}):
-                    keeper.keep()
+                    slot_sync.keep()
                 time.sleep(slots.INTERVAL_SECONDS)
         except Exception as error:  # noqa: BLE001 - no error may stop the thread
             LOG.warning("logical slots: %s", error)

@@ -70,16 +70,16 @@ class BackupFeature(Feature):
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:
-        from haop.backup import ending  # noqa: PLC0415 - see above
+        from haop.backup import post_restore  # noqa: PLC0415 - see above
 
         if task is Task.ARCHIVE and Archive.name in cluster.project.spec.sidecars:
-            ending.resume_archive(cluster, progress, is_other_cluster=replaced.is_other_cluster)
+            post_restore.resume_archive(cluster, progress, is_other_cluster=replaced.is_other_cluster)
             if Task.START not in replaced.tasks:
-                ending.await_archive(cluster)
+                post_restore.await_archive(cluster)
                 self.beside_after_up(cluster)
                 self.after_up(cluster, progress)
         elif task is Task.BACKUP and Archive.name in cluster.project.spec.sidecars:
-            ending.take_first_backup(cluster, progress)
+            post_restore.take_first_backup(cluster, progress)
         return ()
 
     def after_deletion(self, cluster: Cluster) -> None:

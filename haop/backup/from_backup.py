@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from haop.backup import choice, folder, former, repository
+from haop.backup import choice, folder, previous_version, repository
 from haop.backup.choice import Target
 from haop.backup.config import Offsite, archives
 from haop.backup.recovery import Recovery
@@ -71,7 +71,7 @@ class Origin:
             raise Refused("the offsite store has no backup that OFFSITE_PASSWORD opens", hint=hint)
         self._lineage = lineage = self._choose(found, request)
         try:
-            former.require_version(lineage, self._postgres)
+            previous_version.require_version(lineage, self._postgres)
             recovery = self._recover(lineage.repository, request)
             if request.line is None and (concurrent := self._concurrent_timelines(recovery)):
                 recovery = self._recover(request.ask(concurrent).repository, request)
@@ -79,7 +79,9 @@ class Origin:
             recovery.require_target()
         except Refused as error:
             if request.line is None and not lineage.repository.ended:
-                former.require_present(request.target, found, SYSTEM_CLOCK.now(), offsite=self._store is not None)
+                previous_version.require_present(
+                    request.target, found, SYSTEM_CLOCK.now(), offsite=self._store is not None
+                )
             if others := [str(each) for each in found if each.name != lineage.name]:
                 error.hint = Hint(
                     f"{error.hint}. Or choose another line with --line: {'. '.join(others)}", includes=[error.hint]
@@ -134,7 +136,7 @@ class Origin:
                 "running, and repeat the command there without --line"
             )
             if lineage.repository.ended:
-                hint = f"{former.copy_command(lineage, offsite=False)}; or {hint}"
+                hint = f"{previous_version.copy_command(lineage, offsite=False)}; or {hint}"
             raise Refused(
                 f"the line {lineage.name} has a repository of its own: {lineage.repository.folder}", hint=hint
             )

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
-from haop.backup import choice, former
+from haop.backup import choice, previous_version
 from haop.backup.before import CommitReader
 from haop.backup.choice import Choice, Route, Target
 from haop.backup.config import Archive
@@ -91,7 +91,9 @@ class Recovery:
                 try:
                     recovery = cls(service, found, target, accept_loss=accept_loss)
                 except Refused:
-                    former.require_present(target, service.former_lineages(found), SYSTEM_CLOCK.now(), offsite=False)
+                    previous_version.require_present(
+                        target, service.former_lineages(found), SYSTEM_CLOCK.now(), offsite=False
+                    )
                     raise
                 if not recovery._archive_is_behind():
                     break

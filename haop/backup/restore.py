@@ -21,7 +21,7 @@ from haop.model.service import State
 from haop.operations import declared, outage, status, up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.project import guard_hold, relation, replacement
+from haop.project import guard_hold, pairing, replacement
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -68,7 +68,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
     recovery = Recovery.of_running(cluster, target, progress, accept_loss=accept_loss)
-    return Plan(recovery, restore_node(recovery.service, primary.name), relation.follower_of(cluster.project.records))
+    return Plan(recovery, restore_node(recovery.service, primary.name), pairing.follower_of(cluster.project.records))
 
 
 def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:

@@ -10,7 +10,7 @@ from haop.backup.config import Archive
 from haop.cli.dialogue import Terminal
 from haop.cluster import Cluster
 from haop.errors import BadConfiguration, Refused
-from haop.project import Project, load, own_folder, peek, replacement
+from haop.project import Project, load, peek, project_folder, replacement
 from haop.project.record_file import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
@@ -49,7 +49,7 @@ def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, 
     if not (destroys or command in _ERASE_ORIGINS | _START_NODES):
         return None
     try:
-        own = own_folder.find(project, _origins(cluster))
+        own = project_folder.find(project, _origins(cluster))
     except Damaged:
         if destroys or parameters.get("prune"):
             raise
@@ -68,7 +68,7 @@ def warn_of_copy(project: Project, command: str) -> None:
     if command not in _USE_THE_NODES:
         return
     with suppress(BadConfiguration, Damaged, OSError):
-        if (own := own_folder.find(project)) and own != project.root and _leads_to(own, project):
+        if (own := project_folder.find(project)) and own != project.root and _leads_to(own, project):
             Terminal().warn(
                 f"this folder is a copy of {own}, so haop {command} uses that cluster and its data",
                 f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
@@ -78,7 +78,7 @@ def warn_of_copy(project: Project, command: str) -> None:
 
 def _leads_to(own: Path, project: Project) -> bool:
     """Whether the project has the nodes or the ports of that folder; a copy may share only the backups."""
-    if own_folder.has_same_nodes(project, own):
+    if project_folder.has_same_nodes(project, own):
         return True
     original = peek(own)
     return bool(original and {node.port for node in original.spec.nodes} & {node.port for node in project.spec.nodes})
@@ -95,7 +95,7 @@ def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
 def _start_destroys(cluster: Cluster, own: Path, command: str, parameters: Mapping[str, Any]) -> bool:
     """Whether it would start a second cluster on the original's files, remove a node, or let backups expire."""
     project = cluster.project
-    if command in _START_NODES and not (project.spec.hosts or own_folder.has_same_nodes(project, own)):
+    if command in _START_NODES and not (project.spec.hosts or project_folder.has_same_nodes(project, own)):
         return True
     if parameters.get("prune") and cluster.runtime.orphans():
         return True

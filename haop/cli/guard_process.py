@@ -20,7 +20,7 @@ from haop.errors import HaopError, Refused
 from haop.guard import own_container, process
 from haop.guard.loop import Guard
 from haop.model.config import limits
-from haop.operations import lost_home
+from haop.operations import lost_state_directory
 from haop.project import applied, guard_exit, placement
 from haop.system import priority, privileges
 
@@ -86,7 +86,7 @@ def main(folder: Path) -> None:
     try:
         if folder.parent != placement.HOMES:
             privileges.become_owner(folder, (folder / project.CONFIG).resolve())
-            lost_home.refill(folder)
+            lost_state_directory.refill(folder)
         found = project.load_for_guard(folder)
         if found.is_applied and found.spec.guard_is_service and not own_container.is_service(found):
             raise Refused("the guard of this cluster is a service of its stack", hint="haop guard uninstall")

@@ -13,7 +13,6 @@ from haop.errors import ConnectionFailed, HaopError, Refused, SettingsRejected
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
-    from haop.operations.wishes import Wishes
     from haop.project import Project
 
 _ON_A_FOLLOWER = {
@@ -107,12 +106,12 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
 def enter_project(ctx: typer.Context) -> Path:
     """The project's folder. Root switches to its owner, and prints that it does. A lost home is filled again."""
     from haop import project
-    from haop.operations import lost_home
+    from haop.operations import lost_state_directory
 
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())
     if _command(ctx) not in _NAME_A_LOST_HOME:
-        lost_home.refill(root)
+        lost_state_directory.refill(root)
     return root
 
 
@@ -136,15 +135,19 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
             _warn_of_differences(ctx, project)
 
 
-def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "Wishes":
-    from haop.operations import wishes
+def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "DesiredConfiguration":
+    from haop.operations import desired_configuration
 
-    opened = wishes.applied_project(root)
+    opened = desired_configuration.applied_project(root)
     if reads is Reads.FOLDER_IF_LOST:
-        reads = Reads.FOLDER_IF_VALID if wishes.differs(opened) and _has_lost_its_nodes(opened) else Reads.APPLIED
-    if reads is Reads.APPLIED or (reads is Reads.FOLDER_IF_VALID and wishes.problem(opened)):
-        return wishes.Wishes(opened, {})
-    return wishes.read(opened, has_data=has_data)
+        reads = (
+            Reads.FOLDER_IF_VALID
+            if desired_configuration.differs(opened) and _has_lost_its_nodes(opened)
+            else Reads.APPLIED
+        )
+    if reads is Reads.APPLIED or (reads is Reads.FOLDER_IF_VALID and desired_configuration.problem(opened)):
+        return desired_configuration.DesiredConfiguration(opened, {})
+    return desired_configuration.read(opened, has_data=has_data)
 
 
 def _has_lost_its_nodes(project: "Project") -> bool:
@@ -158,37 +161,41 @@ def _has_lost_its_nodes(project: "Project") -> bool:
 def _provide_stack(cluster: "Cluster") -> None:
     """After `haop down`, Compose creates each container from `stack/` once a command needs it."""
     from haop.cli.dialogue import Terminal
-    from haop.operations import render, wishes
+    from haop.operations import desired_configuration, render
     from haop.project import guard_hold
 
     project = cluster.project
-    if cluster.deployment.has_service_network and wishes.differs(project) and guard_hold.down_since(project):
+    if (
+        cluster.deployment.has_service_network
+        and desired_configuration.differs(project)
+        and guard_hold.down_since(project)
+    ):
         render.refresh(cluster, Terminal())
 
 
 def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
     """Once for a command: the operator may expect an edit to count."""
     from haop.cli.output.console import warn
-    from haop.operations import wishes
+    from haop.operations import desired_configuration
     from haop.project import unfinished
 
-    if not (ctx.meta.get(_HAS_WARNED) or wishes.problem(project)):
+    if not (ctx.meta.get(_HAS_WARNED) or desired_configuration.problem(project)):
         ctx.meta[_HAS_WARNED] = True
-        for finding in wishes.findings(project):
+        for finding in desired_configuration.findings(project):
             warn(finding.message, unfinished.leading_out(project, finding.hint))
 
 
 def _warn_of_broken_folder(project: "Project") -> None:
-    from haop.operations import wishes
+    from haop.operations import desired_configuration
 
-    if error := wishes.problem(project):
+    if error := desired_configuration.problem(project):
         from haop.cli.output.console import warn
 
         applied_to = f"that the last haop up applied to {project.spec.name}"
         warn(f"{error.message}; this command uses the configuration {applied_to}", error.hint)
 
 
-def _announce(wanted: "Wishes", *, ends_with_status: bool) -> None:
+def _announce(wanted: "DesiredConfiguration", *, ends_with_status: bool) -> None:
     from haop.cli.dialogue import Terminal
 
     terminal = Terminal()

@@ -9,8 +9,8 @@ from typing import TypeVar
 from haop.engines.base import Engine
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.server import Role
-from haop.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration, relation
-from haop.project.relation import Stage
+from haop.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration, pairing
+from haop.project.pairing import Stage
 
 T = TypeVar("T")
 # The first words of the events that outdate no plan. What the guard or Patroni does shows in the roles.
@@ -68,7 +68,7 @@ def held(project: Project, engine: Engine | None, command: str, *, replacing: bo
     Raises:
         Refused: another command is running, or the guard's action does not end.
     """
-    takes_writes = not project.spec.follows and relation.stage_of(project.records) in {None, Stage.SOURCE}
+    takes_writes = not project.spec.follows and pairing.stage_of(project.records) in {None, Stage.SOURCE}
     own = _Locks(project, engine, command, holds_guard=replacing or not takes_writes)
     _held.append(own)
     try:
@@ -132,7 +132,7 @@ def _basis(own: _Locks) -> _Basis:
     with suppress(ConnectionFailed):  # without etcd there is no lock either
         others = {(event.at, event.action) for event in audit.remote_events(project) if _outdates_plans(event)}
     last = next(filter(_outdates_plans, project.newest_events()), None)
-    return _Basis(roles, relation.stage_of(project.records), last, others, files)
+    return _Basis(roles, pairing.stage_of(project.records), last, others, files)
 
 
 def _outdates_plans(event: Event) -> bool:

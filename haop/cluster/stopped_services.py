@@ -10,8 +10,8 @@ from haop.errors import HaopError
 from haop.model.finding import Finding
 from haop.model.hint import only_up
 from haop.model.status import ClusterStatus
-from haop.project import guard_hold, relation, replacement
-from haop.project.relation import Stage
+from haop.project import guard_hold, pairing, replacement
+from haop.project.pairing import Stage
 from haop.project.replacement import Task
 
 _STOPPED = {"addon-down", "unreachable"}
@@ -29,7 +29,7 @@ def explained(cluster: Cluster, status: ClusterStatus, findings: Sequence[Findin
 def _without_resting(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[Finding]:
     """What does not run on a machine that takes no writes is no problem; a server on fenced data is one."""
     spec = cluster.project.spec
-    if relation.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
+    if pairing.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
         resting = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.application.sidecars}
     elif spec.follows:
         resting = set(spec.application.sidecars)

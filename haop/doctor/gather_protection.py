@@ -18,12 +18,12 @@ from haop.model.finding import Gap
 from haop.monitoring import stored
 from haop.monitoring.config import service_name
 from haop.monitoring.feature import obstacle
-from haop.project import CONFIG, ENV, Project, relation
-from haop.project.relation import Relation
+from haop.project import CONFIG, ENV, Project, pairing
+from haop.project.pairing import Pairing
 
 
 def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
-    own = relation.read(project.records) if relation.stage_of(project.records) else None
+    own = pairing.read(project.records) if pairing.stage_of(project.records) else None
     return ProtectionFacts(
         boot=_boot(project),
         backups=_backups(cluster),
@@ -34,8 +34,8 @@ def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
     )
 
 
-def _proof_of_follower(project: Project, own: Relation | None) -> dict[str, datetime]:
-    theirs = (contact := relation.contact(project.records)) and contact.theirs
+def _proof_of_follower(project: Project, own: Pairing | None) -> dict[str, datetime]:
+    theirs = (contact := pairing.contact(project.records)) and contact.theirs
     follower = own if project.spec.follows else theirs
     return {FOLLOWER: datetime.fromtimestamp(follower.proved_at, UTC)} if follower and follower.proved_at else {}
 

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Self
 
 from haop.drills import summary
-from haop.drills.catalogue import drills
-from haop.drills.catalogue.base import Drill
 from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger, Log
 from haop.drills.measure import Result
 from haop.drills.report import Report
+from haop.drills.scenarios import drills
+from haop.drills.scenarios.base import Drill
 from haop.drills.series import Suite
 from haop.drills.summary import AnomalousRow, anomalous_rows
 from haop.model.text import shortened

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from haop.cluster import Cluster
 from haop.drills import history, queries
-from haop.drills.catalogue.base import Drill
 from haop.drills.report import Expected, Report
+from haop.drills.scenarios.base import Drill
 from haop.engines.base import SETTLED_SECONDS
 from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import PACES, PatroniTimeouts

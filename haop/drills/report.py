@@ -14,9 +14,9 @@ import msgspec
 from haop import __version__
 from haop.cluster import Cluster
 from haop.drills import ledger as ledger_file
-from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Page
 from haop.drills.measure import Measurement, Verdict, acknowledged_per_bucket, judge, measure
+from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
 from haop.drills.workload import AuditDetails, DrillOptions, Route
 from haop.model.config.drills import Objectives

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster
 from haop.drills import outputs, preflight
-from haop.drills.catalogue import require_known
 from haop.drills.run import DrillRun, Plan
+from haop.drills.scenarios import require_known
 from haop.drills.series import Suite
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding

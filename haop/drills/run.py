@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 from haop.backup.changes import names
 from haop.cluster import Cluster, access
 from haop.drills import feature, history, preflight, queries, workload
-from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Source
 from haop.drills.measure import ENOUGH_WRITES
 from haop.drills.page import page_of, run_page
 from haop.drills.preflight import expected
 from haop.drills.report import Expected, Report, compile_report
+from haop.drills.scenarios.base import Drill
 from haop.drills.series import Series, Suite
 from haop.drills.stage import OutageTooLong, Stage
 from haop.drills.web_clients import Pages

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.endpoint import guest
+from haop.endpoint import adopted_service
 from haop.errors import Refused
 from haop.model import authentication
 from haop.model.config.endpoint import (
@@ -110,7 +110,7 @@ class PrimaryEndpoint(Sidecar):
             **_environment_over_hosts(context),
         }
         if self.guest_of:
-            secrets["settings"] = guest.settings(environment)
+            secrets["settings"] = adopted_service.settings(environment)
         return Service(
             name=self.name,
             image=built("haop-endpoint", dockerfile, base=context.image),

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from haop.cluster import Cluster
-from haop.endpoint import guest, rehearsal
+from haop.endpoint import adopted_service, rehearsal
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
@@ -185,20 +185,22 @@ def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
 
     project, name = cluster.project, _project(cluster.project.spec)
     nodes = [alias for alias in endpoint.aliases if alias != _POOLER]  # any of them may have been the primary
-    checksum = applied.digest({"settings": guest.settings(cluster.sidecar(PrimaryEndpoint.name).environment).encode()})
+    checksum = applied.digest(
+        {"settings": adopted_service.settings(cluster.sidecar(PrimaryEndpoint.name).environment).encode()}
+    )
 
     def service(aliases: list[str], published: int, **variables: str) -> dict[str, Any]:
         return {
             "image": node_image(project.spec),
-            **guest.KEYS,
-            "volumes": [guest.MOUNT],
+            **adopted_service.KEYS,
+            "volumes": [adopted_service.MOUNT],
             "networks": {"default": {"aliases": aliases}},
             "labels": {
-                **guest.labels(project.spec.name, checksum),
+                **adopted_service.labels(project.spec.name, checksum),
                 _NETWORK: endpoint.network,
                 _FOLDER: str(project.root),
             },
-            "environment": {**guest.VARIABLES, "HAOP_ADOPTED": name, **variables},
+            "environment": {**adopted_service.VARIABLES, "HAOP_ADOPTED": name, **variables},
             "stop_grace_period": "5s",
             # A host has these ports in its own endpoint.
             "ports": [f"{endpoint.listen}:{published}:{INNER_PORT}"] if published and not _is_host(cluster) else [],
@@ -214,5 +216,5 @@ def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
         "name": name,
         "services": services,
         "networks": {"default": {"name": endpoint.network, "external": True}},
-        "volumes": {guest.VOLUME: {"name": project.spec.application.endpoint_volume, "external": True}},
+        "volumes": {adopted_service.VOLUME: {"name": project.spec.application.endpoint_volume, "external": True}},
     }

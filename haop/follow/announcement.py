@@ -3,10 +3,10 @@
 from haop.guard import application_stack
 from haop.monitoring import expected, planned_stop
 from haop.monitoring.config import SOCKET
-from haop.project import Project, guard_hold, planned_work, relation
+from haop.project import Project, guard_hold, pairing, planned_work
 from haop.project.audit import record
+from haop.project.pairing import Pairing, Stage
 from haop.project.planned_work import NODES_STOPPED, PROMOTE, STACK_STOPPED
-from haop.project.relation import Relation, Stage
 
 _RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}
 
@@ -16,14 +16,14 @@ def renew(project: Project) -> None:
     if work := _work(project):
         planned_work.note(records, work)
     elif planned_work.noted(records) not in {None, PROMOTE}:  # after a promotion the other machine needs a moment
-        contact = relation.contact(records)
+        contact = pairing.contact(records)
         if contact and contact.own.position:
             planned_work.note(records, None)
     if planned_work.running_command(project) in _RESTART_THE_GUARD or expected.of(project).rebuilding:
         planned_stop.announce_restart((records / SOCKET).parent)
 
 
-def of_new_role(project: Project, own: Relation) -> None:
+def of_new_role(project: Project, own: Pairing) -> None:
     """Record the former source's message, unless `haop follow` has made it the follower."""
     if own.stage is Stage.FOLLOWER and not own.divergence and planned_work.running_command(project) != "follow":
         record(project, "guard handed over", f"haop promote was run on {own.peer}, which has every commit")

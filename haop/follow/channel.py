@@ -10,7 +10,7 @@ from typing import Any
 
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.service import Endpoint
-from haop.project import relation
+from haop.project import pairing
 from haop.system import state_file
 
 OWN = "own"  # the name of this machine's certificate and key
@@ -22,7 +22,7 @@ def own_certificate(records: Path) -> str:
     """This machine's certificate; it is created if it is missing."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
 
-    state_file.make_folder(folder := records / relation.FOLDER, mode=0o700)
+    state_file.make_folder(folder := records / pairing.FOLDER, mode=0o700)
     return certificates.self_signed(folder, OWN)
 
 
@@ -32,7 +32,7 @@ def tls(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLCont
     context.minimum_version, context.check_hostname = ssl.TLSVersion.TLSv1_3, False
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=peer_certificate)
-    context.load_cert_chain(records / relation.FOLDER / f"{OWN}.crt", records / relation.FOLDER / f"{OWN}.key")
+    context.load_cert_chain(records / pairing.FOLDER / f"{OWN}.crt", records / pairing.FOLDER / f"{OWN}.key")
     if is_server:
         context.num_tickets = 0
     return context
@@ -54,7 +54,7 @@ def session(
     records: Path, peer: Endpoint | None, request: Mapping[str, Any], seconds: float
 ) -> Iterator[tuple[ssl.SSLSocket, Any]]:
     """As `ask`, but the connection stays open during the block."""
-    found = relation.read(records)
+    found = pairing.read(records)
     if not (found and found.peer_certificate):
         raise ConnectionFailed("the relation has ended")
     if not peer:

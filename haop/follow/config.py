@@ -14,7 +14,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Endpoint, Service
 from haop.model.settings import FOLLOWER
-from haop.project import CONFIG, ENV, copied_files, relation
+from haop.project import CONFIG, ENV, file_sync_status, pairing
 from haop.system import package
 
 TABLE = "follow"
@@ -64,7 +64,7 @@ class Link(Sidecar):
         files = {name: context.text_of(name) for name in (CONFIG, ENV)}
         settings = {"nodes": context.nodes, "user": user, "password": password, "files": files}
         if self.files:
-            settings["copy_container"] = copied_files.container_name(context.cluster)
+            settings["copy_container"] = file_sync_status.container_name(context.cluster)
         return Service(
             name=self.name,
             **image(),
@@ -78,7 +78,7 @@ class Link(Sidecar):
             reaps=True,
             reloads=True,  # a restart would end the stream, and after a change of passwords it could not begin again
             environment={"HAOP_PEER": str(self.peer or ""), "HAOP_CODE": package.digest()[:12]},
-            writable_folders={relation.FOLDER: f"{RECORDS}/{relation.FOLDER}"},
+            writable_folders={pairing.FOLDER: f"{RECORDS}/{pairing.FOLDER}"},
             secrets={PurePosixPath(SETTINGS): json.dumps(settings), PurePosixPath("ca.crt"): context.authority},
         )
 

@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 from haop.follow import stored
 from haop.follow.config import TABLE
-from haop.project import CONFIG, ENV, Edit, Project, env_file, relation, toml_text
+from haop.project import CONFIG, ENV, Edit, Project, env_file, pairing, toml_text
 
 _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself
 
@@ -17,14 +17,14 @@ _OWN = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("",
 
 def changes(project: Project) -> list[str]:
     """The names of the keys that the source has changed since they were last taken."""
-    return _changes(project, *(stored.read(project.records, name) for name in (relation.BASE, relation.THEIRS)))
+    return _changes(project, *(stored.read(project.records, name) for name in (pairing.BASE, pairing.THEIRS)))
 
 
 def note_agreement(project: Project) -> None:
     """Once both machines have a value, it no longer counts as this one's own change."""
-    base, theirs = (stored.read(project.records, name) for name in (relation.BASE, relation.THEIRS))
+    base, theirs = (stored.read(project.records, name) for name in (pairing.BASE, pairing.THEIRS))
     if theirs and base != theirs and not _changes(project, base, theirs):
-        stored.write(project.records, relation.BASE, theirs)
+        stored.write(project.records, pairing.BASE, theirs)
 
 
 def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:
@@ -43,7 +43,7 @@ def _changed_keys(project: Project, base: Mapping[str, str], theirs: Mapping[str
 
 def _base_variables(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> str:
     """A follower has its source's roles, so their passwords cannot differ on purpose, also not on a former source."""
-    if relation.stage_of(project.records) is not relation.Stage.FOLLOWER:
+    if pairing.stage_of(project.records) is not pairing.Stage.FOLLOWER:
         return base[ENV]
     own, wanted = env_file.values(project.text(ENV)), env_file.values(theirs[ENV])
     keys = [key for key in wanted if stored.is_role_password(key) and own.get(key) != wanted[key]]
@@ -65,13 +65,13 @@ class Pending:
         return Edit(CONFIG, partial(merged, self.base[CONFIG], theirs=self.theirs[CONFIG], skipped=skipped))
 
     def note_applied(self, project: Project) -> None:
-        stored.note_earlier_passwords(project.records, relation.BASE, self.theirs)
-        stored.write(project.records, relation.BASE, self.theirs)
+        stored.note_earlier_passwords(project.records, pairing.BASE, self.theirs)
+        stored.write(project.records, pairing.BASE, self.theirs)
 
 
 def pending(project: Project) -> Pending | None:
     """None if there is nothing to take."""
-    base, theirs = (stored.read(project.records, name) for name in (relation.BASE, relation.THEIRS))
+    base, theirs = (stored.read(project.records, name) for name in (pairing.BASE, pairing.THEIRS))
     if not (names := _changes(project, base, theirs)):
         return None
     parts = dict.fromkeys(filter(None, map(_part, _changed_keys(project, base, theirs))))

@@ -7,14 +7,14 @@ from haop.follow import jobs
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.postgres import control
-from haop.project import SALVAGE, STATE, Project, losses, relation
-from haop.project.relation import Divergence, Position, Relation, Stage
+from haop.project import SALVAGE, STATE, Project, losses, pairing
+from haop.project.pairing import Divergence, Pairing, Position, Stage
 from haop.upgrade.jobs import values
 
 
 def successor(project: Project) -> Position | None:
     """The primary of the other machine; None until its link has reported one."""
-    theirs = (contact := relation.contact(project.records)) and contact.theirs
+    theirs = (contact := pairing.contact(project.records)) and contact.theirs
     return theirs.position if theirs and theirs.stage is Stage.SOURCE else None
 
 
@@ -33,7 +33,7 @@ def is_other_database(cluster: Cluster, system: str) -> bool:
     return content is not None and control.parse(content).system != system
 
 
-def keep(cluster: Cluster, own: Relation, primary: Position) -> Divergence:
+def keep(cluster: Cluster, own: Pairing, primary: Position) -> Divergence:
     """Keep the WAL after the fork of that primary's timeline, and record the loss. The nodes must be fenced."""
     project, engine = cluster.project, cluster.engine
     roles = {node.name: role for node in project.spec.nodes if (role := engine.role_on_disk(node.name))}
@@ -49,19 +49,19 @@ def keep(cluster: Cluster, own: Relation, primary: Position) -> Divergence:
         found = replace(found, kept=f"{STATE}/{SALVAGE}/{folder.name}")
     if found.is_loss:
         losses.add(project, _loss(found, found.node, own.peer, found.kept))
-    relation.update(project.records, lambda each: replace(each, divergence=found))
+    pairing.update(project.records, lambda each: replace(each, divergence=found))
     return found
 
 
-def take_report(project: Project, own: Relation) -> Divergence | None:
+def take_report(project: Project, own: Pairing) -> Divergence | None:
     """On the promoted machine: replace the loss of unknown extent by what the other one has found, once it has."""
-    theirs = (contact := relation.contact(project.records)) and contact.theirs
+    theirs = (contact := pairing.contact(project.records)) and contact.theirs
     if not (theirs and theirs.term == own.term and (found := theirs.divergence)):
         return None
     losses.withdraw(project, own.peer)
     if found.is_loss:
         losses.add(project, _loss(found, own.peer, "this machine", f"{found.kept} on {own.peer}"))
-    relation.update(project.records, lambda each: replace(each, awaits_divergence=False))
+    pairing.update(project.records, lambda each: replace(each, awaits_divergence=False))
     return found
 
 

@@ -14,7 +14,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import DiskFacts
 from haop.model.text import size
 from haop.postgres import replication
-from haop.project import relation
+from haop.project import pairing
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade.jobs import StepFailed, values
@@ -59,12 +59,12 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
     """
     project, spec = cluster.project, cluster.project.spec
     if not spec.follows:
-        own = relation.read(project.records)
+        own = pairing.read(project.records)
         hint = f"run it on {own.peer}" if own else "set one up on a second machine: haop follow ssh://USER@HOST/FOLDER"
         raise Refused("this cluster is no follower", hint=hint)
     if not (standbys := cluster.engine.observe().standbys):
         raise NoPrimary("drill not run: the follower's server does not answer", hint=only_up())
-    name, contact, begun = standbys[0].name, relation.contact(project.records), time.time()
+    name, contact, begun = standbys[0].name, pairing.contact(project.records), time.time()
     with cluster.connected(name) as session:
         session.answer_seconds = 60
         needed = int(replication.total_database_bytes(session) * _DISK_FACTOR)
@@ -85,7 +85,7 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
         outcome.status = "failed" if proof.failure else "done"
         outcome.detail = proof.failure or f"read {proof.rows} rows in {proof.tables} tables"
     if not proof.failure:
-        relation.update(project.records, lambda own: replace(own, proved_at=begun))
+        pairing.update(project.records, lambda own: replace(own, proved_at=begun))
     return proof
 
 

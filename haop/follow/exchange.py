@@ -20,10 +20,10 @@ from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.postgres.connection import Login
-from haop.project import copied_files, planned_work, relation, running_services
-from haop.project.copied_files import CopiedFiles, FilesReport
+from haop.project import file_sync_status, pairing, planned_work, running_services
+from haop.project.file_sync_status import FilesReport, FileSyncStatus
+from haop.project.pairing import BOOT_SECONDS, Contact, Pairing, Report, Stage
 from haop.project.record_file import converted
-from haop.project.relation import BOOT_SECONDS, Contact, Relation, Report, Stage
 
 _LOG = logging.getLogger("haop.follow")
 INTERVAL_SECONDS = 2.0
@@ -32,11 +32,11 @@ INTERVAL_SECONDS = 2.0
 class Exchange:
     """Its methods block, and may run in several threads."""
 
-    def __init__(self, records: Path, secrets: Path, peer: Endpoint | None, first: Relation) -> None:
+    def __init__(self, records: Path, secrets: Path, peer: Endpoint | None, first: Pairing) -> None:
         self._records, self._secrets, self._peer = records, secrets, peer
         self._servers, self._lag, self._lock = Servers(), roles.Lag(), threading.Lock()
         self._started_at, self._met_at, self._observed_at = time.monotonic(), -1e9, -1e9
-        before, own = relation.contact(records), Report(stage=first.stage, term=first.term)
+        before, own = pairing.contact(records), Report(stage=first.stage, term=first.term)
         self._known = before or Contact(at=0, peer=first.peer, own=own, seen_at=time.time())
         self._node: Node | None = None
         self._copied = self._known.own.files.state if self._known.own.files else None
@@ -52,8 +52,8 @@ class Exchange:
         has_waited = self._met_at >= self._started_at or time.monotonic() - self._started_at > BOOT_SECONDS
         return "source" if has_waited or own.is_ended or running_promotion.exists(self._records) else "undecided"
 
-    def own(self) -> Relation:
-        if not (found := relation.read(self._records)):
+    def own(self) -> Pairing:
+        if not (found := pairing.read(self._records)):
             raise Refused("the relation has ended")
         return found
 
@@ -100,14 +100,14 @@ class Exchange:
             now = replace(self._known, at=time.time(), own=self._report(), is_decided=self.role != "undecided")
             if now.theirs and "copy_container" not in self._settings():
                 now = replace(now, theirs=replace(now.theirs, files=None))
-            relation.write_contact(self._records, replace(now, peer=self.own().peer))
+            pairing.write_contact(self._records, replace(now, peer=self.own().peer))
 
     def _logins(self, applied: Login) -> list[Login]:
         """A follower's node has the password that it has last replayed."""
         if not self.own().stage.has_one_node:
             return [applied]
         key = ADMIN_KEY if applied.user == ADMIN else "POSTGRES_PASSWORD"
-        newest = stored.variables(self._records, relation.THEIRS).get(key, applied.password)
+        newest = stored.variables(self._records, pairing.THEIRS).get(key, applied.password)
         passwords = (newest, applied.password, *stored.earlier_passwords(self._records).get(key, ()))
         return [replace(applied, password=each) for each in dict.fromkeys(passwords)]
 
@@ -124,7 +124,7 @@ class Exchange:
             position=node.position if node else None,
             cloned=node.cloned if node else None,
             configuration=stored.digest(self._settings()["files"]),
-            known_configuration=stored.digest(stored.read(self._records, relation.THEIRS)),
+            known_configuration=stored.digest(stored.read(self._records, pairing.THEIRS)),
             work=planned_work.noted(self._records),
             divergence=own.divergence,
             proved_at=own.proved_at,
@@ -132,15 +132,15 @@ class Exchange:
             services=running_services.own(self._records, own.term),
         )
 
-    def _files_report(self, own: Relation) -> FilesReport | None:
+    def _files_report(self, own: Pairing) -> FilesReport | None:
         """A copy that never starts writes no state. It counts as begun when this link has first missed it."""
         container = self._settings().get("copy_container")
         if not container or own.stage is not Stage.FOLLOWER:
             self._copied = None
             return None
-        state = copied_files.of_term(self._records, own.term) or self._copied
+        state = file_sync_status.of_term(self._records, own.term) or self._copied
         if not state or state.term != own.term:
-            state = CopiedFiles(term=own.term, since=time.time())
+            state = FileSyncStatus(term=own.term, since=time.time())
         self._copied = state
         return FilesReport(state=state, container=container, at=time.time())
 
@@ -151,7 +151,7 @@ class Exchange:
 
     def _receive(self, message: Mapping[str, Any]) -> None:
         theirs, before = converted(message["report"], Report), self.own()
-        own = relation.update(self._records, lambda each: roles.after_contact(each, theirs))
+        own = pairing.update(self._records, lambda each: roles.after_contact(each, theirs))
         if own.stage is not before.stage:
             _LOG.warning("%s was promoted: this cluster no longer takes writes", own.peer)
             self.observe()
@@ -159,12 +159,12 @@ class Exchange:
         with suppress(OSError), self._lock:
             if message["files"]:
                 if own.stage is Stage.FOLLOWER:
-                    stored.note_earlier_passwords(self._records, relation.THEIRS, message["files"])
-                stored.write(self._records, relation.THEIRS, message["files"])
+                    stored.note_earlier_passwords(self._records, pairing.THEIRS, message["files"])
+                stored.write(self._records, pairing.THEIRS, message["files"])
             if own.stage is Stage.FOLLOWER and theirs.services:
                 running_services.receive(self._records, theirs.services)
             if (own.stage, theirs.stage) == (Stage.SOURCE, Stage.FOLLOWER):  # for the day on which it follows that one
-                stored.write(self._records, relation.BASE, stored.read(self._records, relation.THEIRS))
+                stored.write(self._records, pairing.BASE, stored.read(self._records, pairing.THEIRS))
         self._note(theirs=theirs, seen_at=time.time(), problem=None)
         self.publish()
 
@@ -187,4 +187,4 @@ class Exchange:
 
     def _close_if_told(self, message: Mapping[str, Any]) -> None:
         if message["report"]["is_ended"]:
-            relation.update(self._records, lambda each: replace(each, peer_certificate=""))
+            pairing.update(self._records, lambda each: replace(each, peer_certificate=""))

@@ -19,8 +19,8 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.settings import FOLLOWER
 from haop.model.status import ClusterStatus
-from haop.project import CONFIG, Project, locks, relation
-from haop.project.relation import Relation, Stage
+from haop.project import CONFIG, Project, locks, pairing
+from haop.project.pairing import Pairing, Stage
 from haop.project.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -36,17 +36,17 @@ class FollowFeature(Feature):
 
     def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
         """Remove what is left of a relation that `haop follow --stop` has ended, on either machine."""
-        own = relation.read(cluster.project.records)
+        own = pairing.read(cluster.project.records)
         if not (own and own.stage is Stage.SOURCE and own.is_ended):
             return cluster
-        from haop.follow import ending
+        from haop.follow import unpairing
 
         with progress.step(f"end the relation with {own.peer}"):
-            return ending.remove(cluster)
+            return unpairing.remove(cluster)
 
     def before_up(self, cluster: Cluster) -> None:
         spec = cluster.project.spec
-        if spec.has_link and not relation.read(cluster.project.records):
+        if spec.has_link and not pairing.read(cluster.project.records):
             raise Refused(_NO_RELATION, hint=_PAIR)
         if spec.has_link:
             require_guard_service(cluster)
@@ -78,9 +78,9 @@ class FollowFeature(Feature):
 
             serving.complete(cluster, progress)
         if task is Task.ARCHIVE and replaced.by == "promote" and "offsite" in cluster.project.spec.sidecars:
-            from haop.backup import ending
+            from haop.backup import post_restore
 
-            ending.begin_offsite_line(cluster)
+            post_restore.begin_offsite_line(cluster)
         return ()
 
     def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
@@ -91,14 +91,14 @@ class FollowFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         project = cluster.project
-        if not (own := relation.read(project.records)):
+        if not (own := pairing.read(project.records)):
             if project.spec.has_link:
                 yield Finding(code="follower-ended", severity=Severity.WARNING, message=_NO_RELATION, hint=_PAIR)
             return
         from haop.follow import configuration, findings
 
         if cluster.runtime.state(LINK).state is State.RUNNING or own.is_ended:  # else it has a finding
-            yield from findings.findings(own, relation.contact(project.records), time.time(), status.nodes[0].name)
+            yield from findings.findings(own, pairing.contact(project.records), time.time(), status.nodes[0].name)
         if own.stage is Stage.FOLLOWER and (changes := configuration.changes(project)):
             yield findings.outdated(own, changes)
         if _copies_files(cluster) and not own.is_ended:
@@ -145,10 +145,10 @@ class FollowFeature(Feature):
         return [*acknowledgement.acknowledge(project), *stale_services.acknowledge(project)]
 
     def after_deletion(self, cluster: Cluster) -> None:
-        if relation.stage_of(cluster.project.records):
-            from haop.follow import ending
+        if pairing.stage_of(cluster.project.records):
+            from haop.follow import unpairing
 
-            ending.after_deletion(cluster.project)
+            unpairing.after_deletion(cluster.project)
 
 
 FEATURE = FollowFeature()
@@ -167,7 +167,7 @@ def require_guard_service(cluster: Cluster) -> None:
         raise Refused(f"a second machine needs the guard as a service{f', but {why}' if why else ''}", hint=hint)
 
 
-def _of_images(cluster: Cluster, own: Relation) -> Iterator[Finding]:
+def _of_images(cluster: Cluster, own: Pairing) -> Iterator[Finding]:
     from haop.follow.application import service_images, stale_services
 
     project, docker, link = cluster.project, cluster.runtime.containers(LINK), link_of(cluster.project.spec)

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.adoption.copy import Copy
+from haop.adoption.copied_folder import Copy
 from haop.backup.config import Archive
 from haop.features import sidecar_kinds
 from haop.follow.config import TABLE
@@ -18,8 +18,8 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Endpoint
 from haop.operations import sizing
 from haop.operations.init import free_ports
-from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, relation, toml_text
-from haop.project.relation import Relation
+from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, pairing, toml_text
+from haop.project.pairing import Pairing
 from haop.system import state_file
 
 
@@ -66,7 +66,7 @@ def with_image(text: str, name: str) -> str:
     return toml_text.with_key(text, "compose", "image", name)
 
 
-def write(offer: Offer, place: Place, text: str, own: Relation) -> None:
+def write(offer: Offer, place: Place, text: str, own: Pairing) -> None:
     """Write the project. The record comes before `haop.toml`, so that the folder is never taken for a new cluster."""
     root = place.root
     identity.release(root)
@@ -82,7 +82,7 @@ def write(offer: Offer, place: Place, text: str, own: Relation) -> None:
     files[ENV] = env_file.with_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
     del files[CONFIG]
     applied.restore(root, files)
-    relation.write(root / STATE, own)
+    pairing.write(root / STATE, own)
     if place.copy:
         place.copy.write(root, specification(text))
     applied.restore(root, {CONFIG: text.encode()})

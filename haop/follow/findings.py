@@ -15,16 +15,16 @@ from haop.model.server import version
 from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
 from haop.postgres.observe import forks
-from haop.project.copied_files import CopiedFiles
+from haop.project.file_sync_status import FileSyncStatus
+from haop.project.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 from haop.project.planned_work import NODES_STOPPED, STACK_STOPPED
-from haop.project.relation import SILENT_SECONDS, Contact, Position, Relation, Report, Stage
 
 ACCEPT_LOSS = "haop promote --accept-loss"
 _REPORTS_SECONDS = 6  # the two positions are seconds apart, and a switch of the WAL segment adds 16 MB
 _OTHER_DATABASE = "the source has another database, as after a loss of its volumes, or haop upgrade --by-dump"
 
 
-def findings(own: Relation, contact: Contact | None, now: float, first_node: str) -> Iterator[Finding]:
+def findings(own: Pairing, contact: Contact | None, now: float, first_node: str) -> Iterator[Finding]:
     """Of a source or a follower; `unfinished.py` has the stages between them."""
     follows = own.stage is Stage.FOLLOWER
     if own.is_ended and follows:
@@ -47,7 +47,7 @@ def findings(own: Relation, contact: Contact | None, now: float, first_node: str
                 yield _stale_follower(own, follower.services.stale)
 
 
-def outdated(own: Relation, changes: Sequence[str]) -> Finding:
+def outdated(own: Pairing, changes: Sequence[str]) -> Finding:
     return Finding(
         code="follower-outdated",
         severity=Severity.WARNING,
@@ -69,7 +69,7 @@ def why_not_streaming(source: Position, follower: Position) -> str | None:
     return "it has fallen so far behind that the source has removed WAL" if follower.lsn < source.oldest_wal else None
 
 
-def follow_command(own: Relation) -> str:
+def follow_command(own: Pairing) -> str:
     return "haop follow" if own.url else f"haop follow ssh://USER@{own.peer}/FOLDER"
 
 
@@ -79,7 +79,7 @@ def last_commit(at: float | None) -> str:
     return "it has replayed no commit since it was cloned"
 
 
-def last_files(state: CopiedFiles | None) -> str:
+def last_files(state: FileSyncStatus | None) -> str:
     """By the source's clock, like the last commit."""
     if state and state.copied_at is not None:
         return f"the application's files here are of {moment(state.source_time)}"
@@ -90,18 +90,18 @@ def moment(at: float) -> str:
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
-def _stale_follower(own: Relation, services: Sequence[str]) -> Finding:
+def _stale_follower(own: Pairing, services: Sequence[str]) -> Finding:
     """A note, so that no deployment's script fails for it. The follower raises the alert."""
     message = f"the follower {own.peer} lacks the image that runs here for {', '.join(services)}; there: haop follow"
     return Finding(code="follower-images-stale", severity=Severity.INFO, message=message)
 
 
-def _silence(own: Relation, contact: Contact) -> str:
+def _silence(own: Pairing, contact: Contact) -> str:
     why = f" ({contact.problem})" if contact.problem else ""
     return f"{own.peer} has not answered for {elapsed_seconds(contact.at - contact.seen_at)}{why}"
 
 
-def _silent_source(own: Relation, contact: Contact) -> Finding:
+def _silent_source(own: Pairing, contact: Contact) -> Finding:
     files = f"; {last_files(contact.own.files.state)}" if contact.own.files else ""
     return Finding(
         code="source-silent",
@@ -112,7 +112,7 @@ def _silent_source(own: Relation, contact: Contact) -> Finding:
     )
 
 
-def _silent_follower(own: Relation, contact: Contact) -> Finding:
+def _silent_follower(own: Pairing, contact: Contact) -> Finding:
     is_unfenced = own.awaits_divergence and not (contact.theirs and contact.theirs.term == own.term)
     effect = "if it starts and cannot reach this machine, it takes writes, too"
     return Finding(
@@ -123,7 +123,7 @@ def _silent_follower(own: Relation, contact: Contact) -> Finding:
     )
 
 
-def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, first_node: str) -> Iterator[Finding]:
+def _of_both(own: Pairing, contact: Contact, source: Report, follower: Report, first_node: str) -> Iterator[Finding]:
     follows = own.stage is Stage.FOLLOWER
     name, there = ("this follower", "") if follows else (f"the follower {own.peer}", f"on {own.peer}: ")
     again = follow_command(own) if follows else "haop follow"
@@ -172,7 +172,7 @@ def _of_both(own: Relation, contact: Contact, source: Report, follower: Report, 
         yield Finding(code="versions-differ", severity=Severity.INFO, message=message, hint=there + again)
 
 
-def _stopped(own: Relation, work: str) -> Finding:
+def _stopped(own: Pairing, work: str) -> Finding:
     hint: str
     if work == STACK_STOPPED:
         why, hint = "with the application's stack", "start the stack there: docker compose up --detach"
@@ -184,7 +184,7 @@ def _stopped(own: Relation, work: str) -> Finding:
     return Finding(code="source-stopped", severity=Severity.WARNING, message=message, hint=hint)
 
 
-def _no_primary(own: Relation, source: Report) -> Iterator[Finding]:
+def _no_primary(own: Pairing, source: Report) -> Iterator[Finding]:
     if source.work and source.stage.claims_writes:
         yield _stopped(own, source.work)
         return

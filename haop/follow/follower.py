@@ -23,9 +23,9 @@ from haop.model.service import State
 from haop.model.text import size
 from haop.operations import placement, render, sizing, status
 from haop.operations.apply import apply
-from haop.project import Project, data_version, relation
+from haop.project import Project, data_version, pairing
 from haop.project.audit import audited
-from haop.project.relation import Contact
+from haop.project.pairing import Contact
 from haop.system.progress import Progress, Work
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
@@ -128,7 +128,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
         Refused: the source does not answer, or has data of another cluster.
     """
     project = cluster.project
-    own, contact = relation.read(project.records), relation.contact(project.records)
+    own, contact = pairing.read(project.records), pairing.contact(project.records)
     assert own
     cluster.require_node(node)
     if own.is_ended or not (contact and contact.theirs and contact.theirs.position) or contact.is_silent:
@@ -151,7 +151,7 @@ def stop_resting(cluster: Cluster, *, sidecars_only: bool = False) -> None:
 
 def cloning(project: Project) -> Iterator[Work]:
     """The progress of a base backup, as the source reports it."""
-    if (contact := relation.contact(project.records)) and contact.theirs and (cloned := contact.theirs.cloned):
+    if (contact := pairing.contact(project.records)) and contact.theirs and (cloned := contact.theirs.cloned):
         yield Work("clone", cloned[0], f"{size(cloned[0])} of about {size(cloned[1])}")
 
 
@@ -160,11 +160,11 @@ def await_contact(project: Project, is_enough: Callable[[Contact], bool], second
     begun = time.time()
 
     def has_come() -> bool:
-        contact = relation.contact(project.records)
+        contact = pairing.contact(project.records)
         return bool(contact and contact.at > begun and is_enough(contact))
 
     def replay() -> Iterator[Work]:
-        contact = relation.contact(project.records)
+        contact = pairing.contact(project.records)
         if contact and contact.lag_bytes:
             yield Work("lag", -contact.lag_bytes, size(contact.lag_bytes))
 
@@ -194,7 +194,7 @@ def _needs_restart(cluster: Cluster) -> bool:
 def turn_around(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Make a superseded cluster the follower. Its node is rewound; if that is not possible, it is cloned."""
     project = cluster.project
-    relation.update(project.records, lambda each: replace(each, stage=relation.Stage.FOLLOWER))
+    pairing.update(project.records, lambda each: replace(each, stage=pairing.Stage.FOLLOWER))
     cluster, outdated = prepare(cluster.in_its_role(), progress)
     name = project.spec.nodes[0].name
     if not cluster.runtime.state(name).needs_rebuild:

@@ -15,7 +15,7 @@ from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, lacking
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.project import relation
+from haop.project import pairing
 from haop.system.dialogue import Operator
 from haop.system.waiting import meanwhile, wait_until
 
@@ -47,7 +47,7 @@ class HandOver:
 
     def _require_all_mounts(self) -> None:
         """A deployment, or its Compose files, may have arrived after the plan."""
-        own = relation.read(self._cluster.project.records)
+        own = pairing.read(self._cluster.project.records)
         assert own
         reporting.ask_source(self._cluster.project)
         self._warn_if_new(lacking(self._cluster.project, own, can_wait=self._chosen.can_wait))

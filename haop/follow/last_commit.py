@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from haop.cluster import Cluster
 from haop.follow import jobs
-from haop.project import relation
+from haop.project import pairing
 from haop.system.tolerance import tolerated
 from haop.upgrade.jobs import values
 
@@ -18,5 +18,5 @@ def find(cluster: Cluster) -> float | None:
     ):
         for moment in values(job.until(), "commit"):
             return datetime.fromisoformat(moment).replace(tzinfo=UTC).timestamp()
-    contact = relation.contact(cluster.project.records)
+    contact = pairing.contact(cluster.project.records)
     return contact.last_commit if contact else None

@@ -26,13 +26,13 @@ from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
-from haop.project import relation
-from haop.project.relation import Relation, Stage
+from haop.project import pairing
+from haop.project.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger("haop.follow")
-GUARD_SOCKET = f"{relation.FOLDER}/guard"
-HOLD = f"{relation.FOLDER}/held"  # until its time of change, the follower's sessions are refused
+GUARD_SOCKET = f"{pairing.FOLDER}/guard"
+HOLD = f"{pairing.FOLDER}/held"  # until its time of change, the follower's sessions are refused
 _ROLE_PORT = 5433
 
 _Reader: TypeAlias = asyncio.StreamReader
@@ -40,7 +40,7 @@ _Writer: TypeAlias = asyncio.StreamWriter
 
 
 class Link:
-    def __init__(self, records: Path, secrets: Path, peer: Endpoint | None, first: Relation) -> None:
+    def __init__(self, records: Path, secrets: Path, peer: Endpoint | None, first: Pairing) -> None:
         self._records, self._peer, self._certificate = records, peer, first.peer_certificate
         self._exchange = Exchange(records, secrets, peer, first)
 
@@ -64,7 +64,7 @@ class Link:
             for listener in listeners:
                 opened.callback((await listener).close)
             turns = tasks.create_task(self._take_turns())
-            while (found := relation.read(self._records)) and found.peer_certificate == self._certificate:
+            while (found := pairing.read(self._records)) and found.peer_certificate == self._certificate:
                 await asyncio.to_thread(self._exchange.publish)
                 await asyncio.sleep(INTERVAL_SECONDS)
             turns.cancel()
@@ -149,10 +149,10 @@ class Link:
     def _concede(self, term: int) -> Mapping[str, Any]:
         """The other cluster takes back the writes that it has yielded: a promotion that has begun here must fail."""
 
-        def conceded(own: Relation) -> Relation:
+        def conceded(own: Pairing) -> Pairing:
             return replace(own, term=max(own.term, term)) if own.stage is Stage.FOLLOWER else own
 
-        return {"stage": relation.update(self._records, conceded).stage}
+        return {"stage": pairing.update(self._records, conceded).stage}
 
     def _require_route_back(self) -> None:
         try:
@@ -192,9 +192,9 @@ def main() -> None:
     logging.basicConfig(format=form, datefmt="%Y-%m-%d %H:%M:%S")
     _LOG.setLevel(logging.INFO)
     records, (host, _, port) = Path(RECORDS), os.environ["HAOP_PEER"].partition(":")
-    while not relation.stage_of(records):
+    while not pairing.stage_of(records):
         time.sleep(INTERVAL_SECONDS)  # a finding says that the record is missing or damaged
-    first = relation.read(records)
+    first = pairing.read(records)
     assert first
     asyncio.run(Link(records, Path("/run/secrets"), Endpoint(host, int(port)) if host else None, first).run())
 

@@ -26,10 +26,10 @@ from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.operations import up
 from haop.postgres import replication
-from haop.project import CONFIG, ENV, STATE, Edit, applied, relation, toml_text, unfinished
+from haop.project import CONFIG, ENV, STATE, Edit, applied, pairing, toml_text, unfinished
 from haop.project.audit import audited
+from haop.project.pairing import Pairing, Stage
 from haop.project.records import ADOPTION
-from haop.project.relation import Relation, Stage
 from haop.project.running_services import Image
 from haop.runtimes.local.processes import port_holder
 from haop.system.progress import Progress
@@ -89,7 +89,7 @@ def describe(cluster: Cluster) -> Offer:
             f'only a cluster with runtime = "compose" can be followed, not "{project.spec.runtime}"', hint=hint
         )
     unfinished.require_allowed(project, "up", changing=True)
-    if (own := relation.read(project.records)) and own.stage is not Stage.SOURCE:
+    if (own := pairing.read(project.records)) and own.stage is not Stage.SOURCE:
         raise Refused(f"it is the follower of {own.peer}", hint=f"haop status; name {own.peer} in the URL")
     require_guard_service(cluster)
     if not (primary := cluster.engine.observe().primary):
@@ -165,13 +165,13 @@ def admit(
     linked = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=keys)))
     with audited(project, "follow --serve") as outcome:
         outcome.detail = f"admitted {machine} on port {port}"
-        own = relation.read(project.records) or Relation(stage=Stage.SOURCE, peer=machine)
+        own = pairing.read(project.records) or Pairing(stage=Stage.SOURCE, peer=machine)
         if link and (not is_known or port != offer.port):
             cluster.runtime.remove(LINK)
-            relation.write_contact(project.records, None)
+            pairing.write_contact(project.records, None)
         own_certificate = channel.own_certificate(project.records)
         own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
-        relation.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
+        pairing.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
         places.record(project.records).write(record)
         version = applied.version(project)
         try:
@@ -179,11 +179,11 @@ def admit(
         except Refused:
             if not link and applied.version(project) == version:
                 places.record(project.records).write(None)
-                relation.forget(project.records)
+                pairing.forget(project.records)
             raise
     files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}
     if not is_known:
-        stored.write(project.records, relation.THEIRS, {})
+        stored.write(project.records, pairing.THEIRS, {})
     return Admission(certificate=own_certificate, term=own.term, files=files)
 
 

@@ -19,7 +19,7 @@ from haop.model.settings import SUPERUSER
 from haop.operations.apply import saved
 from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection
-from haop.project import ENV, Edit, env_file, relation, retired_passwords
+from haop.project import ENV, Edit, env_file, pairing, retired_passwords
 from haop.project.audit import record
 
 _LOG = logging.getLogger(__name__)
@@ -34,11 +34,11 @@ printf '%s\n' "$HAOP_LINES" "$others" >"$HAOP_SECRETS/passfile"
 def lend_to_node(cluster: Cluster) -> None:
     """Give a node that does not stream the source's present passwords. It has them until its container restarts."""
     project, name = cluster.project, cluster.project.spec.nodes[0].name
-    contact = relation.contact(project.records)
+    contact = pairing.contact(project.records)
     if not contact or contact.is_silent or (contact.own.position and contact.own.position.is_streaming):
         return
     own = cluster.secrets.values
-    lines = _passfile_lines({**own, **stored.variables(project.records, relation.THEIRS)})
+    lines = _passfile_lines({**own, **stored.variables(project.records, pairing.THEIRS)})
     was_changed = lines != _passfile_lines(own) or bool(stored.earlier_passwords(project.records))
     if was_changed and cluster.runtime.state(name).state is State.RUNNING:
         argv = ("sh", "-c", _PREPEND, "sh", LINK_ADDRESS.host)

@@ -18,9 +18,9 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.service import State
 from haop.operations import outage, status, up
 from haop.operations.apply import apply
-from haop.project import Project, config_file, intent, load, losses, relation, replacement, running_services
+from haop.project import Project, config_file, intent, load, losses, pairing, replacement, running_services
 from haop.project.audit import audited
-from haop.project.relation import Contact, Relation, Stage
+from haop.project.pairing import Contact, Pairing, Stage
 from haop.system.dialogue import Operator
 from haop.system.progress import NO_PROGRESS, Progress
 
@@ -42,7 +42,7 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> Promoted:
         HaopError: a step failed; its hint leads on.
     """
     project, stops_source = cluster.project, chosen.way in {Way.PLANNED, Way.FENCING}
-    stage = relation.stage_of(project.records)
+    stage = pairing.stage_of(project.records)
     if project.spec.follows or (stage is Stage.SOURCE and _was_follower(project)):
         cluster = last_changes.take(cluster, progress)
     if chosen.way is Way.ALONE and cluster.project is not project:  # that took a while
@@ -82,7 +82,7 @@ class _Outage(outage.Outage):
         return "remove the cause, then: haop promote" + back
 
     def _follows(self) -> bool:
-        return relation.stage_of(self.project.records) is Stage.FOLLOWER
+        return pairing.stage_of(self.project.records) is Stage.FOLLOWER
 
 
 def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec) -> Promoted:
@@ -90,7 +90,7 @@ def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec
     project = cluster.project
     serving = Serving(project, chosen, progress)
     serving.record_consent()
-    is_source = relation.stage_of(project.records) is Stage.SOURCE
+    is_source = pairing.stage_of(project.records) is Stage.SOURCE
     if not is_source:
         with serving.despite_errors(), audited(project, COMMAND) as outcome:
             if chosen.way is Way.TAKE_BACK:
@@ -98,7 +98,7 @@ def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec
             else:
                 cluster = _promote(cluster, chosen, serving, progress)
                 _become_source(Cluster.of(cluster.project.whole))
-            own = relation.read(project.records)
+            own = pairing.read(project.records)
             outcome.detail = f"took the writes from {chosen.peer}"
             outcome.loss = "nothing" if own and own.is_lossless else f"the commits that only {chosen.peer} has"
     cluster = cluster.in_its_role()
@@ -133,7 +133,7 @@ def _reinstate_primary(cluster: Cluster, progress: Progress) -> None:
 
 def _take_back(cluster: Cluster, chosen: Plan) -> None:
     """The term is above any that a promotion on the other machine can have taken unseen."""
-    project, own = cluster.project, relation.read(cluster.project.records)
+    project, own = cluster.project, pairing.read(cluster.project.records)
     assert own
     request = {"ask": "concede", "term": own.term + 2}
     if not chosen.needs_word and ask(project, request, CHECK_SECONDS)["stage"] != Stage.FOLLOWER:
@@ -147,14 +147,14 @@ def _take_back(cluster: Cluster, chosen: Plan) -> None:
 
 
 def _claim(project: Project, before: Stage, seen: int, stage: Stage, term: int, *, is_lossless: bool) -> None:
-    def claimed(own: Relation) -> Relation:
+    def claimed(own: Pairing) -> Pairing:
         if (own.stage, own.term) != (before, seen):
             raise Refused(f"{own.peer} has taken the writes meanwhile", hint="see the state: haop status")
         return replace(
             own, stage=stage, term=term, is_lossless=is_lossless, awaits_divergence=not is_lossless, divergence=None
         )
 
-    relation.update(project.records, claimed)
+    pairing.update(project.records, claimed)
 
 
 def _was_follower(project: Project) -> bool:
@@ -170,7 +170,7 @@ def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operato
         _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=is_lossless)
     elif chosen.way is Way.ALONE:
         _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=False)
-    own = relation.read(project.records)
+    own = pairing.read(project.records)
     assert own
     with progress.step(f"promote {project.spec.nodes[0].name}"):
         if cluster.runtime.state(LINK).state is not State.RUNNING:  # the node asks it for its role
@@ -180,7 +180,7 @@ def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operato
         fork = primary.server.forks[-1] if primary.server.forks else None
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
         since = f", and has the commits up to {findings.moment(at)}" if (at := chosen.last_commit) else ""
-        why = relation.PROMOTED_ALONE + since
+        why = pairing.PROMOTED_ALONE + since
         losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
     if not is_hand_over:
         serving.renew_service(cluster)
@@ -199,7 +199,7 @@ def _become_source(whole: Cluster) -> None:
                 runtime.data.fence(node.name)
                 runtime.data.readmit(node.name, rebuild=True)
     replacement.begin(project, COMMAND)
-    relation.update(
+    pairing.update(
         project.records, lambda own: replace(own, stage=Stage.SOURCE) if own.stage is Stage.PROMOTING else own
     )
 

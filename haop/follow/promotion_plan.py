@@ -19,9 +19,9 @@ from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint, State
 from haop.model.status import Reachable
-from haop.operations import wishes
-from haop.project import Project, copied_files, data_version, relation, running_services
-from haop.project.relation import Relation, Stage
+from haop.operations import desired_configuration
+from haop.project import Project, data_version, file_sync_status, pairing, running_services
+from haop.project.pairing import Pairing, Stage
 
 CHECK_SECONDS = 20.0
 
@@ -64,7 +64,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         Refused: this cluster is no follower; or commits may be lost, and `accept_loss` is false.
     """
     project = cluster.project
-    if not (own := relation.read(project.records)):
+    if not (own := pairing.read(project.records)):
         hint = Hint(
             "while the primary works: haop switchover NODE; after it has failed: haop failover NODE",
             "failover",
@@ -122,7 +122,7 @@ def with_application(project: Project, chosen: Plan, *, start: bool | None, is_a
     Raises:
         Refused: the flag asks for an application that haop does not know.
     """
-    own = relation.read(project.records)
+    own = pairing.read(project.records)
     assert own
     is_agreed, services, term = is_asked, chosen.services, own.term + 1
     if not lines_of(project):
@@ -176,7 +176,7 @@ def require_still_silent(cluster: Cluster) -> None:
     Raises:
         Refused: it answers.
     """
-    own = relation.read(cluster.project.records)
+    own = pairing.read(cluster.project.records)
     assert own
     request = {"ask": "check", "must_follow": False} if own.stage is Stage.FOLLOWER else {"ask": "concede", "term": 0}
     try:
@@ -188,7 +188,7 @@ def require_still_silent(cluster: Cluster) -> None:
 
 
 def ask(project: Project, request: Mapping[str, Any], seconds: float) -> Any:
-    own = relation.read(project.records)
+    own = pairing.read(project.records)
     try:
         return channel.ask(project.records, _peer(project), request, seconds)
     except Refused as error:
@@ -199,16 +199,16 @@ def _peer(project: Project) -> Endpoint | None:
     """The folder's address, if the other machine answers there: in a hand-over `haop up` cannot apply a new one."""
     link = link_of(project.spec)
     applied_peer = link.peer if link else None
-    if wishes.differs(project):
+    if desired_configuration.differs(project):
         with suppress(ConnectionFailed, Refused):
-            wanted = link_of(wishes.read(project).project.spec)
+            wanted = link_of(desired_configuration.read(project).project.spec)
             if wanted and wanted.peer and wanted.peer != applied_peer:
                 channel.ask(project.records, wanted.peer, {"ask": "hello"})
                 return wanted.peer
     return applied_peer
 
 
-def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Refused | None:
+def _obstacle(cluster: Cluster, own: Pairing, answer: Mapping[str, Any]) -> Refused | None:
     """Why a planned hand-over cannot begin."""
     anyway = f"to go on without the commits that only {own.peer} has: {ACCEPT_LOSS}"
     if not answer["primary"]:
@@ -221,7 +221,7 @@ def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Ref
     if node.service.state is State.RUNNING or node.service.is_restarting:
         # Only the link knows the source's last passwords, and the node may be restarting for a setting.
         follower.await_contact(cluster.project, follower.is_settled)
-        contact = relation.contact(cluster.project.records)
+        contact = pairing.contact(cluster.project.records)
         here = contact.own.position if contact else None
         is_fresh = cluster.runtime.state(LINK).state is State.RUNNING
         if is_fresh and here and here.is_streaming and here.system == answer["system"]:
@@ -229,9 +229,9 @@ def _obstacle(cluster: Cluster, own: Relation, answer: Mapping[str, Any]) -> Ref
     return Refused(f"{node.name} does not stream from {own.peer}", hint=f"see why: haop status; {anyway}")
 
 
-def _plan_alone(cluster: Cluster, own: Relation, why: str, *, accept_loss: bool) -> Plan:
+def _plan_alone(cluster: Cluster, own: Pairing, why: str, *, accept_loss: bool) -> Plan:
     project, last = cluster.project, last_commit.find(cluster)
-    contact = relation.contact(project.records)
+    contact = pairing.contact(project.records)
     facts = [f"{own.peer} does not answer ({why})", findings.last_commit(last)]
     facts += _time_of_files(project, own)
     facts += [f"the last contact was at {findings.moment(contact.seen_at)}"] if contact and contact.theirs else []
@@ -244,16 +244,16 @@ def _plan_alone(cluster: Cluster, own: Relation, why: str, *, accept_loss: bool)
     return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term, last_commit=last)
 
 
-def _time_of_files(project: Project, own: Relation) -> Iterator[str]:
+def _time_of_files(project: Project, own: Pairing) -> Iterator[str]:
     """Not from the contact: the copy goes on while this machine's link is stopped."""
     if _copies_files(project):
-        yield findings.last_files(copied_files.of_term(project.records, own.term))
+        yield findings.last_files(file_sync_status.of_term(project.records, own.term))
     elif project.spec.application.service:
         yield "haop keeps no copy of the application's files here"
 
 
 def _differing_files(project: Project, term: int) -> Iterator[str]:
-    state = copied_files.of_term(project.records, term)
+    state = file_sync_status.of_term(project.records, term)
     if _copies_files(project) and state:
         yield from differences(state)
     if state and state.set_aside:
@@ -262,7 +262,7 @@ def _differing_files(project: Project, term: int) -> Iterator[str]:
         yield f"haop cannot copy these mounts, so their files are not here: {', '.join(mounts)}"
 
 
-def lacking(project: Project, own: Relation, *, can_wait: bool) -> Iterator[str]:
+def lacking(project: Project, own: Pairing, *, can_wait: bool) -> Iterator[str]:
     """Name the mounts and images that this follower lacks.
 
     Raises:
@@ -280,14 +280,14 @@ def _copies_files(project: Project) -> bool:
     return bool(link and link.files)
 
 
-def _word(own: Relation) -> str:
+def _word(own: Pairing) -> str:
     return (
         f"If {own.peer} is running, or starts again and cannot reach this machine, both take writes, and those on "
         f"{own.peer} will be lost. Is {own.peer} off?"
     )
 
 
-def _plan_take_back(project: Project, own: Relation, *, accept_loss: bool) -> Plan:
+def _plan_take_back(project: Project, own: Pairing, *, accept_loss: bool) -> Plan:
     try:
         has_conceded = ask(project, {"ask": "concede", "term": 0}, CHECK_SECONDS)["stage"] == Stage.FOLLOWER
     except ConnectionFailed as error:

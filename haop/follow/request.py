@@ -7,14 +7,14 @@ from pathlib import Path
 from haop import project
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.follow import divergence, ending, follower, setup, supervision
+from haop.follow import divergence, follower, setup, supervision, unpairing
 from haop.follow.application import containers, places, stopping
 from haop.follow.application.setup import renew_images
 from haop.model.hint import Hint
 from haop.operations import status
 from haop.operations.status import Assessment
-from haop.project import copied_files, relation
-from haop.project.relation import Relation, Stage
+from haop.project import file_sync_status, pairing
+from haop.project.pairing import Pairing, Stage
 from haop.system.dialogue import Operator
 
 
@@ -23,7 +23,7 @@ class TurnAround:
     """The plan of a former source, which follows with the data that it has."""
 
     root: Path
-    own: Relation
+    own: Pairing
 
     @property
     def lines(self) -> tuple[str, ...]:
@@ -92,8 +92,8 @@ def stop(cluster: Cluster, operator: Operator) -> tuple[str | None, bool]:
         return None, True
     if not own.is_ended:
         _warn_of_set_aside_files(cluster, operator)
-        operator.confirm(ending.question(own))
-    if not (is_told := ending.end(cluster, operator)):
+        operator.confirm(unpairing.question(own))
+    if not (is_told := unpairing.end(cluster, operator)):
         silent = f"{own.peer} has not been told, and will report this machine as silent"
         operator.warn(silent, "there: haop follow --stop")
     return own.peer, is_told
@@ -140,7 +140,7 @@ def _stops_application(plan: setup.Plan | TurnAround) -> bool:
     if isinstance(plan, setup.Plan) and (plan.is_new or not plan.application):
         return False
     root = plan.root if isinstance(plan, TurnAround) else plan.place.root
-    own = relation.read(project.records_of(root))
+    own = pairing.read(project.records_of(root))
     if not (own and own.term):  # no promotion has happened
         return False
     found = project.load(root)
@@ -156,12 +156,12 @@ def _stop_application(cluster: Cluster, operator: Operator) -> None:
 
 
 def _warn_of_set_aside_files(cluster: Cluster, operator: Operator) -> None:
-    if (state := copied_files.read(cluster.project.records)) and state.set_aside and places.copied(cluster.project):
+    if (state := file_sync_status.read(cluster.project.records)) and state.set_aside and places.copied(cluster.project):
         operator.warn(containers.set_aside_warning(cluster.project))
 
 
-def _relation(found: project.Project) -> Relation | None:
-    return relation.read(project.records_of(found.root))
+def _relation(found: project.Project) -> Pairing | None:
+    return pairing.read(project.records_of(found.root))
 
 
 def _keep_divergence(cluster: Cluster, operator: Operator) -> None:

@@ -2,12 +2,12 @@
 
 from dataclasses import dataclass, field, replace
 
-from haop.project.relation import Relation, Report, Stage
+from haop.project.pairing import Pairing, Report, Stage
 
 _MOST_SAMPLES = 1000
 
 
-def after_contact(own: Relation, theirs: Report) -> Relation:
+def after_contact(own: Pairing, theirs: Report) -> Pairing:
     """Only a higher term takes the writes from a cluster, and only `haop promote` raises a term."""
     if theirs.stage.claims_writes and theirs.term > own.term:
         if own.stage is Stage.YIELDED and theirs.is_lossless:

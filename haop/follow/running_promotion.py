@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from haop.project import relation
+from haop.project import pairing
 from haop.system.tolerance import tolerated
 
-_FILE = f"{relation.FOLDER}/promoting"
+_FILE = f"{pairing.FOLDER}/promoting"
 
 
 @contextmanager

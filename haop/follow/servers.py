@@ -15,7 +15,7 @@ from haop.model.service import Endpoint
 from haop.model.settings import FOLLOWER
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, Login, open_connection, query
-from haop.project.relation import Position, Relation, Stage
+from haop.project.pairing import Pairing, Position, Stage
 
 _DROP_OTHERS = (
     "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active AND plugin IS NULL"
@@ -53,7 +53,7 @@ class Servers:
         self._pool = ThreadPoolExecutor(thread_name_prefix="node")
         self._lock = threading.Lock()
 
-    def observe(self, names: Sequence[str], logins: Callable[[], list[Login]], own: Relation) -> Node | None:
+    def observe(self, names: Sequence[str], logins: Callable[[], list[Login]], own: Pairing) -> Node | None:
         """The primary, or the node of a follower; None if it does not answer. Also brings the slots into order."""
         with self._lock:
             asked = names[:1] if own.stage.has_one_node else () if own.stage is Stage.YIELDED else names

@@ -15,11 +15,11 @@ from haop.follow.promotion_plan import Plan, Way
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
-from haop.operations import wishes
+from haop.operations import desired_configuration
 from haop.operations.apply import apply
 from haop.pooler.config import poolers
 from haop.pooler.feature import FEATURE as POOLER
-from haop.project import ENV, Project, relation
+from haop.project import ENV, Project, pairing
 from haop.system.clock import scaled
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
@@ -90,9 +90,9 @@ class Serving:
         try:
             yield
         except (HaopError, OSError):
-            if (stage := relation.stage_of(self._project.records)) and stage.claims_writes:
+            if (stage := pairing.stage_of(self._project.records)) and stage.claims_writes:
                 with tolerated("the application was not started", HaopError, OSError):
-                    self.serve(Cluster.of(wishes.applied_project(self._project.root).whole))
+                    self.serve(Cluster.of(desired_configuration.applied_project(self._project.root).whole))
             raise
 
     def verify(self) -> None:
@@ -110,11 +110,11 @@ class Serving:
 
     def _url(self) -> str | None:
         """The other machine's URL for ssh, unless the operator has just said that it is off."""
-        own = relation.read(self._project.records)
+        own = pairing.read(self._project.records)
         return own.url if own and self._chosen.way is not Way.ALONE else None
 
     def _create(self, application: starting.Application) -> None:
-        own, without = relation.read(self._project.records), "or go on without it: haop promote --no-start-application"
+        own, without = pairing.read(self._project.records), "or go on without it: haop promote --no-start-application"
         assert own
         if failures := application.get_images(self._url(), self._operator):
             message = "; ".join(f"{summary([image], own)}: {why}" for image, why in failures.items())
@@ -173,7 +173,7 @@ class Serving:
 def complete(cluster: Cluster, progress: Progress) -> None:
     """For `haop up`, which completes an interrupted promotion: start the application, if that was agreed."""
     project = cluster.project
-    own, consent = relation.read(project.records), starting.consent(project).read()
+    own, consent = pairing.read(project.records), starting.consent(project).read()
     if own and consent and consent.term == own.term:
         with tolerated("the application was not started"):
             containers.reconcile(cluster)

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 
 from haop import __version__
-from haop.adoption import copy as copies
+from haop.adoption import copied_folder as copies
 from haop.adoption import renamed
 from haop.adoption.record import Record
 from haop.adoption.service import renew_on_follower
@@ -34,7 +34,7 @@ from haop.model.hint import only_up
 from haop.model.server import Role
 from haop.model.service import Endpoint
 from haop.model.text import size
-from haop.operations import placement, status, wishes
+from haop.operations import desired_configuration, placement, status
 from haop.operations.apply import apply
 from haop.project import (
     CONFIG,
@@ -44,15 +44,15 @@ from haop.project import (
     identity,
     load,
     location,
+    pairing,
     records_of,
-    relation,
     running_services,
     toml_text,
 )
 from haop.project.audit import audited
+from haop.project.pairing import Pairing, Stage
 from haop.project.record_file import converted
 from haop.project.records import is_new_home
-from haop.project.relation import Relation, Stage
 from haop.runtimes.compose import applied_volume, bundle, preflight
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
@@ -124,14 +124,14 @@ def plan(url: str, start: Path, port: int | None, wish: Wish, progress: Progress
 
 def write_project(chosen: Plan, progress: Progress) -> None:
     """Get the image, and write the files of a new follower."""
-    own = Relation(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
+    own = Pairing(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
     if chosen.is_new:
         image = images.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
         files.write(chosen.offer, chosen.place, files.with_image(chosen.text, image), own)
         base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
-        stored.write(chosen.place.root / STATE, relation.BASE, base)
-    elif not relation.read(records := records_of(chosen.place.root)):
-        relation.write(records, own)
+        stored.write(chosen.place.root / STATE, pairing.BASE, base)
+    elif not pairing.read(records := records_of(chosen.place.root)):
+        pairing.write(records, own)
 
 
 def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, status.Assessment]:
@@ -153,7 +153,7 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, st
         _pair(cluster, chosen, progress)
         image = images.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
         if new_data.is_needed(cluster, chosen.offer):
-            relation.update(cluster.project.records, lambda own: replace(own, stage=Stage.FOLLOWER))
+            pairing.update(cluster.project.records, lambda own: replace(own, stage=Stage.FOLLOWER))
             cluster = new_data.replace_data(cluster.in_its_role(), chosen.offer, image, progress)
         else:
             cluster = cluster.edited(Edit(CONFIG, partial(files.with_image, name=image)))
@@ -191,8 +191,8 @@ def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wi
 def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: Wish) -> tuple[Plan, bool]:
     """The plan for a folder that has a cluster, and whether that is cloned again."""
     project = load(root)
-    if not wishes.problem(project):
-        project = wishes.read(project).project
+    if not desired_configuration.problem(project):
+        project = desired_configuration.read(project).project
     adoption = Record.read(root) if project.spec.follows else None
     if adoption and adoption.override and renamed.has_moved(adoption.override, root):
         raise Refused(f"the application's folder is no longer {adoption.override.project.folder}", hint=only_up())
@@ -239,9 +239,9 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
             raise Refused(f"{root} already has a {taken[0]}", hint="name another folder; haop does not overwrite it")
         return True
     # A command that was killed may not have moved the record to the new home.
-    own = relation.read(records_of(root))
+    own = pairing.read(records_of(root))
     if not own and is_new_home(records_of(root)):
-        own = relation.read(root / STATE)
+        own = pairing.read(root / STATE)
     if own and own.stage is not Stage.SOURCE:
         if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")
@@ -309,7 +309,7 @@ def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     if offer.follower and offer.follower_certificate != own:
         risk = "; it is not fenced yet: erase it, or it takes writes when it starts" if offer.awaits_divergence else ""
         yield f"its other machine, {offer.follower}, will no longer be admitted{risk}"
-    if relation.stage_of(records_of(place.root)) is Stage.SUPERSEDED and not is_clone:
+    if pairing.stage_of(records_of(place.root)) is Stage.SUPERSEDED and not is_clone:
         yield "commits that only this machine has are discarded; their WAL is kept"
     yield f"open port {place.source.port} there and {link and link.port} here; each admits only the other machine"
     if chosen.is_new and link and link.port != place.source.port:
@@ -382,11 +382,11 @@ def _pair(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
         admitted = converted(
             remote.ask(request | {"port": chosen.place.source.port, "peer_port": link.port}, report), Admission
         )
-    stored.write(records, relation.THEIRS, admitted.files)
-    if (before := relation.read(records)) and before.peer_certificate != admitted.certificate:
+    stored.write(records, pairing.THEIRS, admitted.files)
+    if (before := pairing.read(records)) and before.peer_certificate != admitted.certificate:
         running_services.forget_source(records)
     facts = {"peer_certificate": admitted.certificate, "term": admitted.term, "url": remote.url}
-    relation.update(records, lambda own: replace(own, peer=remote.host, is_ended=False, **facts))  # type: ignore[arg-type]
+    pairing.update(records, lambda own: replace(own, peer=remote.host, is_ended=False, **facts))  # type: ignore[arg-type]
     problems = []
 
     def answers() -> bool:

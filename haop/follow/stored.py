@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from haop.project import ENV, env_file, relation
+from haop.project import ENV, env_file, pairing
 from haop.system import state_file
 
 _EARLIER = "earlier_passwords.json"
@@ -17,13 +17,13 @@ _MOST_EARLIER = 5
 def read(records: Path, name: str) -> dict[str, str]:
     """The texts by their file names; none if they are not stored."""
     with suppress(FileNotFoundError, ValueError):
-        return dict(json.loads((records / relation.FOLDER / name).read_bytes()))
+        return dict(json.loads((records / pairing.FOLDER / name).read_bytes()))
     return {}
 
 
 def write(records: Path, name: str, files: Mapping[str, str]) -> None:
     if files != read(records, name):
-        state_file.replace(records / relation.FOLDER / name, json.dumps(files), mode=0o600)
+        state_file.replace(records / pairing.FOLDER / name, json.dumps(files), mode=0o600)
 
 
 def variables(records: Path, name: str) -> dict[str, str]:
@@ -33,7 +33,7 @@ def variables(records: Path, name: str) -> dict[str, str]:
 def earlier_passwords(records: Path) -> dict[str, list[str]]:
     """By key, what the source's `.env` had before, the newest first. A follower's data may still have any of them."""
     with suppress(FileNotFoundError, ValueError):
-        return dict(json.loads((records / relation.FOLDER / _EARLIER).read_bytes()))
+        return dict(json.loads((records / pairing.FOLDER / _EARLIER).read_bytes()))
     return {}
 
 
@@ -46,7 +46,7 @@ def note_earlier_passwords(records: Path, name: str, files: Mapping[str, str]) -
         if is_role_password(key) and present.get(key, password) != password
     }
     if changed:
-        state_file.replace(records / relation.FOLDER / _EARLIER, json.dumps(known | changed), mode=0o600)
+        state_file.replace(records / pairing.FOLDER / _EARLIER, json.dumps(known | changed), mode=0o600)
 
 
 def is_role_password(key: str) -> bool:

@@ -23,9 +23,9 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.postgres import control
-from haop.project import guard_hold, locks, relation, unfinished
+from haop.project import guard_hold, locks, pairing, unfinished
 from haop.project.audit import audited, record
-from haop.project.relation import Divergence, Relation, Stage
+from haop.project.pairing import Divergence, Pairing, Stage
 from haop.project.running_services import ServicesReport
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -47,9 +47,9 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
         listener.bind(str(path))
         listener.listen()
         listener.settimeout(_PAUSE_SECONDS)
-        while not until.is_set() and (own := relation.read(project.records)):
+        while not until.is_set() and (own := pairing.read(project.records)):
             if own != kept:
-                relation.keep(project.records)
+                pairing.keep(project.records)
                 kept = own
             if own != settled and _settle(cluster, own):
                 settled = own
@@ -94,7 +94,7 @@ def settle_superseded(cluster: Cluster, progress: Progress) -> Divergence | None
     Raises:
         Refused: the other machine has not reported its primary, without which that cannot be found.
     """
-    project, own = cluster.project, relation.read(cluster.project.records)
+    project, own = cluster.project, pairing.read(cluster.project.records)
     if not own or own.stage is not Stage.SUPERSEDED:
         return None
     fence(cluster)
@@ -106,7 +106,7 @@ def settle_superseded(cluster: Cluster, progress: Progress) -> Divergence | None
         return divergence.keep(cluster, own, primary)
 
 
-def _settle(cluster: Cluster, own: Relation) -> bool:
+def _settle(cluster: Cluster, own: Pairing) -> bool:
     """Do what the stage asks for. Returns whether nothing is left."""
     project = cluster.project
     if own.stage is Stage.SOURCE and own.awaits_divergence:
@@ -118,12 +118,12 @@ def _settle(cluster: Cluster, own: Relation) -> bool:
             record(project, "guard superseded", f"{own.peer} was promoted; fenced {', '.join(fenced)}")
         if not own.divergence and not project.spec.follows and (primary := divergence.successor(project)):
             with guard_hold.guard_may_act(project) as allowed:
-                if allowed and relation.read(project.records) == own:
+                if allowed and pairing.read(project.records) == own:
                     divergence.keep(cluster, own, primary)
         return own.divergence is not None
     if own.stage in {Stage.YIELDED, Stage.FOLLOWER}:
         with guard_hold.guard_may_act(project) as allowed:
-            if allowed and relation.read(project.records) == own:
+            if allowed and pairing.read(project.records) == own:
                 (_follow if own.stage is Stage.FOLLOWER else fence)(cluster)
             return allowed
     return True
@@ -153,9 +153,9 @@ def _serve(cluster: Cluster, lease: Lease, connection: socket.socket) -> None:
 
 
 def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mapping[str, Any]:
-    project, own = cluster.project, relation.read(cluster.project.records)
+    project, own = cluster.project, pairing.read(cluster.project.records)
     if request["ask"] == "keep":
-        relation.keep(project.records)
+        pairing.keep(project.records)
         return {}
     if not own or own.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
         raise Refused("it does not take the writes", hint="see its state there: haop status")
@@ -170,7 +170,7 @@ def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mappi
     return _answer_unless_busy(cluster, lease, own, request)
 
 
-def _answer_unless_busy(cluster: Cluster, lease: Lease, own: Relation, request: Mapping[str, Any]) -> Mapping[str, Any]:
+def _answer_unless_busy(cluster: Cluster, lease: Lease, own: Pairing, request: Mapping[str, Any]) -> Mapping[str, Any]:
     project = cluster.project
     if running := locks.command(project):
         raise Refused(f"haop {running.get('command')} is running there", hint="wait for its end")
@@ -193,7 +193,7 @@ def _of_application(cluster: Cluster) -> Mapping[str, Any]:
     return {}
 
 
-def _of_primary(cluster: Cluster, own: Relation, request: Mapping[str, Any]) -> Mapping[str, Any]:
+def _of_primary(cluster: Cluster, own: Pairing, request: Mapping[str, Any]) -> Mapping[str, Any]:
     if not (primary := cluster.engine.observe().primary):
         return {"primary": None, "has_yielded": own.stage is Stage.YIELDED}
     lsn = (
@@ -219,7 +219,7 @@ def _left_behind(cluster: Cluster, primary: Reachable) -> Iterator[str]:
         yield f"unlogged tables and logical slots stay behind; they were not examined: {error.message}"
 
 
-def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[str, Any]:
+def _yield(cluster: Cluster, before: Pairing, *, accept_loss: bool) -> Mapping[str, Any]:
     """Stop for good. Returns the last record, if the primary has shut down cleanly. Safe to repeat."""
     project, runtime = cluster.project, cluster.runtime
     assert runtime.data
@@ -229,14 +229,14 @@ def _yield(cluster: Cluster, before: Relation, *, accept_loss: bool) -> Mapping[
             "it has no primary", hint=Hint("repair it there: haop up; or here: haop promote --accept-loss", "up")
         )
 
-    def yielded(own: Relation) -> Relation:
+    def yielded(own: Pairing) -> Pairing:
         if own.stage is not Stage.SOURCE:
             return own
         return replace(own, stage=Stage.YIELDED, former_primary=primary.name if primary else None)
 
     with audited(project, "guard hand-over") as outcome:
         outcome.detail = f"stopped for haop promote on {before.peer}"
-        former = relation.update(project.records, yielded).former_primary
+        former = pairing.update(project.records, yielded).former_primary
         if primary:
             with tolerated("the shutdown may wait for logical receivers"), cluster.connected(primary.name) as session:
                 session.execute(f"SELECT pg_terminate_backend(active_pid) {_LOGICAL_SLOTS}")

@@ -4,15 +4,15 @@ from collections.abc import Iterator
 
 from haop.follow.config import link_of
 from haop.model.finding import Finding, Severity
-from haop.project import Project, locks, relation
-from haop.project.relation import Stage
+from haop.project import Project, locks, pairing
+from haop.project.pairing import Stage
 from haop.project.unfinished import Unfinished, in_progress, interrupted
 
 _OWN = frozenset({"follow", "promote"})
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
-    if not (own := relation.read(project.records)):
+    if not (own := pairing.read(project.records)):
         return
     if own.stage is Stage.PROMOTING:
         found = interrupted("interrupted: haop promote", "complete it: haop promote")

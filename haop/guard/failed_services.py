@@ -10,9 +10,9 @@ from collections.abc import Collection
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.problems import Problems, describe_error
-from haop.project import Project, guard_hold, locks, relation, replacement
+from haop.project import Project, guard_hold, locks, pairing, replacement
 from haop.project.audit import record
-from haop.project.relation import Stage
+from haop.project.pairing import Stage
 from haop.system.clock import scaled
 
 _RETRY_SECONDS = 10.0
@@ -56,7 +56,7 @@ def backups_await_up(project: Project) -> bool:
 
 def has_its_role(project: Project) -> bool:
     """Whether the cluster is still the source, or the follower, as which the guard has opened it."""
-    own = relation.read(project.records)
+    own = pairing.read(project.records)
     if own is None:
-        return not (relation.is_lost(project.records) and project.spec.has_link)
+        return not (pairing.is_lost(project.records) and project.spec.has_link)
     return own.stage is (Stage.FOLLOWER if project.spec.follows else Stage.SOURCE)

@@ -148,9 +148,9 @@ class Guard:
             copy.catch_up()
 
     def _keep_home(self, until: threading.Event) -> None:
-        from haop.guard import home_keeper  # noqa: PLC0415 - a cluster of local processes needs no library of Docker
+        from haop.guard import state_mirror  # noqa: PLC0415 - a cluster of local processes needs no library of Docker
 
-        home_keeper.keep_until(self._cluster.project, until, is_service=self._is_service)
+        state_mirror.keep_until(self._cluster.project, until, is_service=self._is_service)
 
     def _sample_trends(self, until: threading.Event) -> None:
         """Runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover."""

@@ -2,9 +2,9 @@
 
 import time
 
-from haop.project import Project, relation
+from haop.project import Project, pairing
+from haop.project.pairing import BOOT_SECONDS, Stage
 from haop.project.record_file import Damaged
-from haop.project.relation import BOOT_SECONDS, Stage
 
 _FRESH_SECONDS = 3.0  # a contact that is older was written before a reboot
 
@@ -21,15 +21,15 @@ class OtherMachine:
         if not self._is_related:
             return None
         try:
-            found = relation.read(self._records)
+            found = pairing.read(self._records)
         except Damaged as error:
             return error.message
         if self._follows or (found and found.stage is not Stage.SOURCE):
             return f"this cluster does not take the writes{f'; {found.peer} does' if found else ''}"
-        if relation.is_lost(self._records):
+        if pairing.is_lost(self._records):
             return "the record of which machine takes the writes is missing"
         if found and time.monotonic() < self._undecided_until:
-            contact = relation.contact(self._records)
+            contact = pairing.contact(self._records)
             if not (contact and contact.is_decided and abs(time.time() - contact.at) < _FRESH_SECONDS):
                 return f"the nodes wait to hear whether {found.peer} was promoted"
             self._undecided_until = 0.0

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
-from haop.agent.slots import INTERVAL_SECONDS, Keeper, Server, next_record, only_primary
+from haop.agent.slots import INTERVAL_SECONDS, Server, SlotSync, next_record, only_primary
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback, Promotion, Switch
 from haop.errors import BadConfiguration, DeadlineExceeded, HaopError, Refused
 from haop.logical import findings
-from haop.logical.watcher import keeper_settings
+from haop.logical.watcher import slot_sync_settings
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
@@ -30,14 +30,14 @@ SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT E
 """
 
 
-def keeper(cluster: Cluster) -> closing[Keeper]:
+def slot_sync(cluster: Cluster) -> closing[SlotSync]:
     spec, admin = cluster.project.spec, cluster.accounts.admin
-    return closing(Keeper(keeper_settings(spec, cluster.secrets, admin, cluster.runtime.endpoint)))
+    return closing(SlotSync(slot_sync_settings(spec, cluster.secrets, admin, cluster.runtime.endpoint)))
 
 
 def keep_until(cluster: Cluster, until: threading.Event) -> None:
     """Keep the slots, also while a command runs: a consumer must not wait for a standby that the command stops."""
-    with keeper(cluster) as slots:
+    with slot_sync(cluster) as slots:
         while not until.wait(INTERVAL_SECONDS):
             slots.keep()
 
@@ -45,7 +45,7 @@ def keep_until(cluster: Cluster, until: threading.Event) -> None:
 def _keep_once(cluster: Cluster) -> None:
     """For a cluster without a guard, and so that the command's result shows the new state."""
     if cluster.project.spec.logical:
-        with keeper(cluster) as slots:
+        with slot_sync(cluster) as slots:
             slots.keep(record_now=True)
 
 
@@ -86,13 +86,13 @@ class LogicalFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         spec = cluster.project.spec
         if (replaced := replacement.read(cluster.project)) and replaced.subscriptions:
-            from haop.operations import ending  # noqa: PLC0415 - it imports jinja2, which would slow down every command
+            from haop.operations import post_restore  # noqa: PLC0415 - it imports jinja2, which would slow down every command
 
-            names = [name for name in ending.disabled_subscriptions(cluster) if name in replaced.subscriptions]
+            names = [name for name in post_restore.disabled_subscriptions(cluster) if name in replaced.subscriptions]
             yield from findings.disabled(names, replaced.by)
         if not spec.logical or not status.primary:
             return
-        with keeper(cluster) as slots:
+        with slot_sync(cluster) as slots:
             servers = slots.observe([node.name for node in status.reachable])
         if not (primary := only_primary(servers)):
             raise HaopError(f"{status.primary.name} did not list its logical slots")
@@ -106,7 +106,7 @@ class LogicalFeature(Feature):
         with suppress(HaopError), cluster.connected(switch.old) as session:  # only a shortcut, which spares two logins
             if not session.execute("SELECT FROM pg_replication_slots WHERE slot_type = 'logical'").rowcount:
                 return
-        with keeper(cluster) as slots:
+        with slot_sync(cluster) as slots:
             servers = slots.observe([switch.old, switch.new])
         if not (primary := servers.get(switch.old)):
             return
@@ -124,7 +124,7 @@ class LogicalFeature(Feature):
         """Wait until the standby has a copy of each slot, if its version can have one."""
         if not cluster.project.spec.logical:
             return
-        with keeper(cluster) as slots:
+        with slot_sync(cluster) as slots:
 
             def candidates() -> tuple[Server | None, list[Server]]:
                 servers = slots.keep(record_now=True)
@@ -159,7 +159,7 @@ class LogicalFeature(Feature):
         def disconnecting(event: str, node: str) -> None:
             note(event, node)
             if event == "stopping":
-                with keeper(cluster) as slots:
+                with slot_sync(cluster) as slots:
                     slots.disconnect_consumers(node)
 
         yield disconnecting if cluster.project.spec.logical else note
@@ -175,7 +175,7 @@ class LogicalFeature(Feature):
         return lost
 
     def _forget_slots(self, project: Project) -> list[str]:
-        with keeper(Cluster.of(project)) as slots:
+        with slot_sync(Cluster.of(project)) as slots:
             primary = only_primary(slots.observe())
             if not primary or not (known := next_record(primary)).lost:
                 return []

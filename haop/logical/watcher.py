@@ -22,10 +22,10 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
         return Endpoint(spec.hosts.host(spec.host_of(node)).address, spec.node(node).port)
 
     login = Login(user=secrets.admin_user, password=secrets.admin_password, ca=Path("/etc/haop/ca.crt"))
-    return {"slots": keeper_settings(spec, secrets, login, endpoint)}
+    return {"slots": slot_sync_settings(spec, secrets, login, endpoint)}
 
 
-def keeper_settings(
+def slot_sync_settings(
     spec: ClusterSpec, secrets: Secrets, superuser: Login, endpoint: Callable[[str], Endpoint]
 ) -> Settings:
     common = {**superuser.parameters(), "options": session.options(session.superuser_settings(spec.postgres))}

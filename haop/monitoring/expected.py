@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 from haop import catalogue
 from haop.model.finding import Finding
-from haop.project import Project, guard_hold, planned_work, relation
+from haop.project import Project, guard_hold, pairing, planned_work
+from haop.project.pairing import Stage
 from haop.project.planned_work import PROMOTE, STACK_STOPPED
-from haop.project.relation import Stage
 
 _OUTAGE_SECONDS, _REBUILDING_SECONDS = 180.0, 6 * 3600.0
 _RESTARTS = {STACK_STOPPED, "up", "restart"}
@@ -56,9 +56,9 @@ _HAND_OVER = Expected(outage=True, rebuilding=True)
 
 def of(project: Project) -> Expected:
     """What is expected at this moment. A `haop promote` that has changed no role yet may be waiting at its question."""
-    if not (project.spec.has_link and (stage := relation.stage_of(project.records))):
+    if not (project.spec.has_link and (stage := pairing.stage_of(project.records))):
         return NOTHING
-    contact = relation.contact(project.records)
+    contact = pairing.contact(project.records)
     theirs = contact.theirs if contact and not contact.is_silent else None
     if planned_work.running_command(project) == PROMOTE:
         if stage is Stage.SOURCE:

@@ -36,8 +36,8 @@ from haop.pooler import feature as pooler
 from haop.postgres import examine, observe, stats
 from haop.postgres.connection import BoundedConnection, Unanswered, opened, statement_failure
 from haop.postgres.stats import ServerStats
-from haop.project import Event, guard_hold, relation
-from haop.project.relation import Contact, Stage
+from haop.project import Event, guard_hold, pairing
+from haop.project.pairing import Contact, Stage
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS = 2.0
@@ -247,8 +247,8 @@ class Sampler:
                 self._slow = None  # for example because Docker does not answer
             is_overdue = time.monotonic() - (self._awaited_since or time.monotonic()) > _STALE_SECONDS
             project = self._cluster.project
-            contact = relation.contact(project.records) if project.spec.has_link else None
-            stage = relation.stage_of(project.records) if project.spec.has_link else None
+            contact = pairing.contact(project.records) if project.spec.has_link else None
+            stage = pairing.stage_of(project.records) if project.spec.has_link else None
             planned = self._expected()
             self._expected_in_refresh |= planned
             if (standing := (planned, *_standing(contact))) != self._standing:

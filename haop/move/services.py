@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext
 
-from haop.backup import ending
+from haop.backup import post_restore
 from haop.backup.config import Archive, Offsite, archives
 from haop.cluster import Cluster
 from haop.docker import compose, helpers
@@ -131,7 +131,7 @@ def begin_offsite_line(old: Cluster, new: Cluster) -> None:
     """Let the new cluster upload to a new line of the store, so that a restore takes the old cluster's as ended."""
     both_upload = all(Offsite.name in each.project.spec.sidecars for each in (old, new))
     if both_upload and _repository(old.project.spec) != _repository(new.project.spec):
-        ending.begin_offsite_line(new)
+        post_restore.begin_offsite_line(new)
 
 
 def left_behind(project: Project) -> list[str]:

@@ -19,7 +19,7 @@ from haop.move import configuration, image, services
 from haop.move.checks import primary_of, require_destination
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, require_room, write_project
-from haop.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, relation, toml_text
+from haop.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, pairing, toml_text
 from haop.system import state_file
 from haop.system.progress import Progress
 
@@ -63,7 +63,7 @@ def _open(old: Cluster, folder: Path, options: InitOptions, *, written_to: Path)
         raise Refused("that is this cluster", hint="name another folder")
     if old.project.spec.application.service and folder == old.project.root.parent:
         raise Refused("that is the application's folder", hint="name a new folder inside it: haop move on-hosts")
-    if follower := relation.follower_of(old.project.records):
+    if follower := pairing.follower_of(old.project.records):
         raise Refused(f"{follower} follows this cluster, and could not follow several hosts", hint="haop follow --stop")
     service.require_lines(old.project)
     if not old.runtime.tls:

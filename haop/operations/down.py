@@ -9,10 +9,10 @@ from haop.model import external_files
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
-from haop.operations import wishes
-from haop.project import Project, guard_hold, intent, losses, moved, relation, replacement
+from haop.operations import desired_configuration
+from haop.project import Project, guard_hold, intent, losses, moved, pairing, replacement
 from haop.project.audit import audited
-from haop.project.relation import Stage
+from haop.project.pairing import Stage
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -40,7 +40,7 @@ def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callab
     orphans = runtime.orphans()
     nodes = [*(node.name for node in spec.nodes), *orphans]
     if volumes:
-        stage = relation.stage_of(cluster.project.records)
+        stage = pairing.stage_of(cluster.project.records)
         if not moved.departure(cluster.project) and stage in {None, Stage.SOURCE}:  # else another has the newest data
             _check_adopted(cluster)
     else:
@@ -79,7 +79,7 @@ def deletion_question(project: Project) -> str:
         Refused: `haop.toml` or `.env` cannot be used.
     """
     kept = ", ".join(project.spec.application.volumes.values())
-    if wishes.problem(project):  # this folder may be a copy, which is about to become another cluster
+    if desired_configuration.problem(project):  # this folder may be a copy, which is about to become another cluster
         raise Refused("data are deleted only with a valid haop.toml and .env", hint="correct them, or: haop join")
     exception = f", except the adopted volume {kept}" if kept else ""
     if backups := [str(each.wal.parent) for each in project.spec.sidecars.values() if each.wal]:

@@ -13,7 +13,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.config.table import nearest
 from haop.model.hint import Hint
-from haop.operations import render, wishes
+from haop.operations import desired_configuration, render
 from haop.operations.init import name_from
 from haop.project import (
     CONFIG,
@@ -166,13 +166,13 @@ def complete(root: Path, files: applied.Files, name: str) -> Joined:
             root.rmdir()
     written = applied.restore(root, files)
     if (project := load_folder(root)).records == project.state:
-        from haop.runtimes.compose import home  # noqa: PLC0415 - imports Docker's library, which is slow
+        from haop.runtimes.compose import state_volume  # noqa: PLC0415 - imports Docker's library, which is slow
 
-        home.refill(project)
+        state_volume.refill(project)
     if project.is_home_foreign:
         applied_volume.take_over(project, node_image(project.spec))
     migration.run(project)
-    cluster = Cluster.of(wishes.read(load(root)).project)
+    cluster = Cluster.of(desired_configuration.read(load(root)).project)
     render.refresh(cluster)
     record(cluster.project, "join", f"wrote {render.summary(written)}" if written else "no file was missing")
     return Joined(cluster.project, tuple(written))

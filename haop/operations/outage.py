@@ -16,7 +16,7 @@ from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import blockage
-from haop.operations import wishes
+from haop.operations import desired_configuration
 from haop.project import unfinished
 from haop.system.progress import Progress
 
@@ -34,7 +34,7 @@ class Outage:
     @property
     def cluster(self) -> Cluster:
         """Loaded again: the command may have applied another configuration, and replaced containers."""
-        return Cluster.of(wishes.applied_project(self.project.root))
+        return Cluster.of(desired_configuration.applied_project(self.project.root))
 
     def cause(self) -> str | None:
         """Why clients have no database now; None if they have one."""

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from haop.cluster import Cluster
 from haop.errors import PrimaryChanged, Refused
 from haop.model.hint import only_up
-from haop.operations import declared, restart, status, switchover, up, wishes
+from haop.operations import declared, desired_configuration, restart, status, switchover, up
 from haop.project import intent, load
 from haop.system.dialogue import Operator
 
@@ -37,8 +37,8 @@ def run(cluster: Cluster, node: str | None, operator: Operator, *, rolling: bool
 
 def _prepare(cluster: Cluster, operator: Operator) -> tuple[Cluster, Sequence[str]]:
     """A node that restarts with a new password could not replicate before the primary has it, too."""
-    before = wishes.applied_project(cluster.project.root)
-    if wishes.needs_sql(before, cluster.project) and Cluster.of(before).engine.observe().primary:
+    before = desired_configuration.applied_project(cluster.project.root)
+    if desired_configuration.needs_sql(before, cluster.project) and Cluster.of(before).engine.observe().primary:
         if intent.read(cluster.project) or cluster.engine.plan_host_changes():  # these have questions of their own
             raise Refused("a restart cannot apply these changes", hint=only_up("first apply them"))
         operator.remark("passwords, roles, databases or the durability have changed, so haop up runs first")

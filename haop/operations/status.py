@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 from haop import catalogue
 from haop.catalogue import inhibition
-from haop.cluster import Cluster, access, capacity, disks, missing_parts, stopped_services
+from haop.cluster import Cluster, access, capacity, disks, missing_resources, stopped_services
 from haop.cluster.feature import Feature, features
 from haop.engines import blindness
 from haop.engines.nodes import observe_servers
@@ -21,10 +21,10 @@ from haop.model.health import Health, assess, assess_containers, health
 from haop.model.part import Part
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
-from haop.operations import lost_home, wishes
-from haop.project import losses, relation, unfinished
+from haop.operations import desired_configuration, lost_state_directory
+from haop.project import losses, pairing, unfinished
+from haop.project.pairing import Contact
 from haop.project.record_file import Damaged
-from haop.project.relation import Contact
 from haop.system.waiting import in_background
 
 _LOG = logging.getLogger(__name__)
@@ -110,7 +110,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
             missing.update(cluster.runtime.missing_parts())
 
     of_records: _Parts = {
-        "the home": partial(lost_home.findings, cluster.project),
+        "the home": partial(lost_state_directory.findings, cluster.project),
         "the runtime": services,
         "the record of operations": partial(unfinished.findings, cluster.project),
         "the record of losses": partial(losses.findings, cluster.project, silent_hosts),
@@ -120,7 +120,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     of_servers: _Parts = {
         "the access of the roles": partial(access.findings, cluster, status),
         **of_disks,
-        "the folder": partial(wishes.findings, cluster.project),
+        "the folder": partial(desired_configuration.findings, cluster.project),
         "the capacity": partial(capacity.findings, cluster, status),
     }
     with ThreadPoolExecutor(1, "servers") as pool:  # they answer while the features are imported and ask the runtime
@@ -132,12 +132,12 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     findings = _after_new_passwords(cluster, status, findings, hooks)
     if whole:
         findings = tuple(stopped_services.explained(cluster, status, findings))
-        findings = tuple(missing_parts.explained(spec, status, findings, missing))
+        findings = tuple(missing_resources.explained(spec, status, findings, missing))
     findings = inhibition.apply(findings)
     with suppress(OSError):
         findings = tuple(unfinished.with_hints_that_lead_out(cluster.project, findings))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
-    contact = relation.contact(cluster.project.records) if spec.has_link else None
+    contact = pairing.contact(cluster.project.records) if spec.has_link else None
     return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
 
 

@@ -16,7 +16,7 @@ from haop.model.health import missing_files
 from haop.model.hint import Hint
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
-from haop.operations import declared, ending, outage, placement, render, sizing, status, switchover
+from haop.operations import declared, outage, placement, post_restore, render, sizing, status, switchover
 from haop.operations import restart as restarts
 from haop.operations.apply import apply, confirm
 from haop.project import claims, guard_hold, intent, replacement
@@ -46,7 +46,7 @@ def up(
 ) -> status.Assessment:
     """Start, clone or rejoin what is not running, apply the cluster's configuration, and verify replication.
 
-    If a command has replaced the data, this includes the tasks of `ending.py`.
+    If a command has replaced the data, this includes the tasks of `post_restore.py`.
 
     Args:
         cluster: the cluster.
@@ -117,7 +117,7 @@ def _up(
         raise Refused(problem[0], hint=problem[1])
     _kill_intruders(cluster)
     _complete_restore(cluster)
-    replaced = ending.prepare(cluster, progress)
+    replaced = post_restore.prepare(cluster, progress)
     hooks = _hooks(is_archive_late=bool(replaced and replacement.Task.ARCHIVE in replaced.tasks))
     for feature in features():
         feature.before_up(cluster)
@@ -145,7 +145,7 @@ def _up(
                 outcome.detail += f"; removed {', '.join(orphan_names)}"
             engine.record_hosts(forget_silent=prune)
             if replaced:
-                ending.begin_archive(cluster, replaced)
+                post_restore.begin_archive(cluster, replaced)
             _run_after_up(cluster, hooks, progress)
         # Warnings leave the health, and with it the exit code, as it is.
         warnings = _restart_outdated(cluster, outdated, progress, consent, renews_routes=_renews_routes(cluster))
@@ -153,7 +153,7 @@ def _up(
             render.remember_programs(cluster.project)  # else the next `haop up` reports the changed programs again
         if declarations:  # after the restarts: an extension may need their image, or their libraries
             declared.converge(cluster, progress)
-        assessment = ending.complete(cluster, replaced, progress) if replaced else status.observe(cluster)
+        assessment = post_restore.complete(cluster, replaced, progress) if replaced else status.observe(cluster)
         warnings += orphans.findings(() if prune else orphan_names) + sizing.findings(cluster.project.spec)
         warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
         return replace(assessment, findings=tuple(dict.fromkeys((*assessment.findings, *warnings))))

@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeAlias
 
-from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, own_folder, placement, records
+from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, placement, project_folder, records
 from haop.system import package, state_file
 from haop.system.files import sync_folder
 
@@ -137,7 +137,7 @@ def publish_configuration(project: Project) -> None:
     if project.records == project.state and (files := staged(project)):
         publish(project.applied.parent, for_guard(files), private=True)
         if project.spec.hosts:
-            own_folder.claim(project)
+            project_folder.claim(project)
 
 
 def publish(folder: Path, files: Files, *, private: bool = False) -> None:
@@ -166,7 +166,7 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
 
 def delete(project: Project) -> None:
     """Delete the applied copy of a cluster whose data are deleted. Its records go back into `.haop`."""
-    own_folder.remember(project, None)
+    project_folder.remember(project, None)
     if project.records != project.state:
         records.dissolve(project.records, project.state)
     shutil.rmtree(project.state / records.APPLIED, ignore_errors=True)

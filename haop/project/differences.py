@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from haop.model.config import reading
-from haop.project import ENV, Project, command_keys, config_file
+from haop.project import ENV, Project, command_only_keys, config_file
 
 REMOVED = "removed"
 _PARAMETERS = "postgres.parameters"
@@ -29,7 +29,7 @@ def between(old: Project, new: Project, reasons: Mapping[str, str]) -> list[str]
 def unapplied(applied: Project, wanted: Project) -> dict[str, str]:
     """What applying `wanted` would change, by key and without secrets."""
     old, new = (reading.parse(reading.plain(each.config)) for each in (applied, wanted))
-    changes = dict(_of_keys(command_keys.taken(old, new), new, ""))
+    changes = dict(_of_keys(command_only_keys.taken(old, new), new, ""))
     before, after = (each.secrets(exposed=True).values for each in (applied, wanted))
     for key in {**before, **after}:
         if before.get(key) != after.get(key):

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.model.config import reading
-from haop.project import placement, records, relation
+from haop.project import pairing, placement, records
 from haop.project.names import CONFIG, ENV, ID_KEY, OWN_FOLDER, STATE
 from haop.system import state_file
 
@@ -85,9 +85,9 @@ def is_peer(home: Path, identity: str | None) -> bool:
     """Whether this is the ID of the cluster that this one follows, or that follows it."""
     if not identity or identity == home.name:
         return False
-    for name in (relation.THEIRS, relation.BASE):
+    for name in (pairing.THEIRS, pairing.BASE):
         with suppress(OSError, ValueError, LookupError, TypeError):
-            if cluster_id(json.loads((home / relation.FOLDER / name).read_bytes())[ENV].encode()) == identity:
+            if cluster_id(json.loads((home / pairing.FOLDER / name).read_bytes())[ENV].encode()) == identity:
                 return True
     return False
 

@@ -13,7 +13,7 @@ from haop.model.config import reading
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
-from haop.project import command_keys, identity, location, relation
+from haop.project import command_only_keys, identity, location, pairing
 from haop.project import placement as placements
 from haop.project.base import Edit, Project
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV
@@ -35,7 +35,7 @@ def load(start: Path) -> Project:
 
 
 def load_folder(start: Path, *edits: Edit) -> Project:
-    """The project with the folder's configuration as it is written. To apply that, see `haop.operations.wishes`.
+    """Open the project with the configuration of its folder, exactly as the user has written it.
 
     `edits` are made in the text of `haop.toml` before its keys are checked, and never saved.
     """
@@ -87,8 +87,8 @@ def evaluated(project: Project) -> Project:
     if project.is_applied and project.uses_folder:
         with suppress(BadConfiguration):  # a finding reports a broken folder
             if (written := _text(project.root / CONFIG)) != project.config:
-                spec = _spec(path, command_keys.taken(document, _document(path, written)), project.placement)
-    stage = relation.stage_of(project.records)
+                spec = _spec(path, command_only_keys.taken(document, _document(path, written)), project.placement)
+    stage = pairing.stage_of(project.records)
     if stage and stage.has_one_node:
         spec = spec.as_follower()
     return replace(project, spec=spec)

@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.errors import Refused
-from haop.project import Project, identity, locks, own_folder, records
+from haop.project import Project, identity, locks, project_folder, records
 from haop.project.record_file import Damaged
 
 
@@ -13,7 +13,7 @@ def run(project: Project, own: Path | None = None) -> None:
     """`own` is the cluster's own folder, if a caller that holds the lock has found it."""
     if own:
         with suppress(OSError, Damaged):  # the command may be about to free a full disk
-            own_folder.remember(project, own)
+            project_folder.remember(project, own)
     if records.are_gathered(project.state, project.records, is_own_folder=_is_own_folder(project)):
         return
     # The disk may be full, or another command may be running: the records can be read, and the next command does it.

@@ -4,7 +4,7 @@ from haop.project.records import APPLIED
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
 SALVAGE = "salvage"  # among the records: WAL that a rewind or a rebuild discarded
-OWN_FOLDER = "folder.json"  # among the records: see `haop.project.own_folder`
+OWN_FOLDER = "folder.json"  # among the records: see `haop.project.project_folder`
 CURRENT, NEXT = ".current", ".new"  # see `haop.project.applied`
 APPLIED_CONFIGURATION = f"{APPLIED}/project/{CURRENT}"  # among the records
 GUEST_CLIENT = "endpoint/client.sh"  # in STACK

@@ -8,13 +8,13 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from haop.project import Project, locks, relation
+from haop.project import Project, locks, pairing
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 # Any other note is the name of a command that stops or starts the primary.
 PROMOTE, STACK_STOPPED, NODES_STOPPED = "promote", "stack stopped", "nodes stopped"
-_FILE = f"{relation.FOLDER}/planned-work"
+_FILE = f"{pairing.FOLDER}/planned-work"
 _VALID_SECONDS = 45.0  # for a restart of the guard, or for the start of the primary after that of its container
 
 

@@ -1,6 +1,7 @@
 """The record that a command has replaced the cluster's data, and of the tasks that are left.
 
-`haop up` does them, so each such command ends the same way, also after an interruption. See `operations/ending.py`.
+`haop up` does them, so each such command ends the same way, also after an interruption. See
+`operations/post_restore.py`.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Over several hosts: the losses in etcd, for every operator and the notifier. `haop.agent.keeper` adds some, too.
+"""Over several hosts: the losses in etcd, for every operator and the notifier. `haop.agent.wal_saver` adds some, too.
 
 Nothing is deleted there. A loss is closed by a key of its own, so that every project's copy of it can be closed, too.
 Each function raises `ConnectionFailed` if etcd does not answer.

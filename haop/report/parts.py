@@ -22,8 +22,8 @@ from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.service import State
+from haop.operations import desired_configuration
 from haop.operations import logs as operations
-from haop.operations import wishes
 from haop.project import CONFIG, ENV, Event, Project, Secrets
 from haop.report import configuration, logs, stored_secrets
 from haop.report.redaction import Redactor
@@ -99,7 +99,7 @@ class _Sources:
         self._document = configuration.parse(self._config) if isinstance(self._config, str) else {}
         env = self._env if isinstance(self._env, str) else ""
         self._variables = configuration.variables(env)
-        self._project = _attempt(lambda: wishes.applied_project(root))
+        self._project = _attempt(lambda: desired_configuration.applied_project(root))
         names = [str(root), *configuration.names(self._document, env)]
         secrets = [*configuration.secrets(self._document, env), *stored_secrets.read(self._records)]
         self._cluster_id = self._variables.get("CLUSTER_ID", "")
@@ -148,7 +148,7 @@ class _Sources:
         content = _json(configuration.allowed(self._document, self.redactor))
         if isinstance(self._project, Exception):
             raise _Incomplete(str(self._project), content)
-        if problem := wishes.problem(self._project):
+        if problem := desired_configuration.problem(self._project):
             raise _Incomplete(problem.message, content)
         return content
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.follow import stored
-from haop.project import CONFIG, ENV, relation
+from haop.project import CONFIG, ENV, pairing
 from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, RETIRED_PASSWORDS
 from haop.report import configuration
 
@@ -23,7 +23,7 @@ def read(records: Path) -> Iterator[str]:
     with suppress(*_DAMAGED):
         for passwords in stored.earlier_passwords(records).values():
             yield from map(str, passwords)
-    for name in (relation.THEIRS, relation.BASE):
+    for name in (pairing.THEIRS, pairing.BASE):
         with suppress(*_DAMAGED):
             files = stored.read(records, name)
             yield from configuration.secrets(configuration.parse(str(files.get(CONFIG, ""))), files.get(ENV, ""))

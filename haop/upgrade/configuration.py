@@ -9,7 +9,7 @@ from haop.cluster import Cluster
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.operations import wishes
+from haop.operations import desired_configuration
 from haop.project import CONFIG, Edit, Project, loading, toml_text
 from haop.upgrade import record
 from haop.upgrade.record import Programs
@@ -26,10 +26,12 @@ def needs_folder(opened: Project, *, is_ending: bool) -> bool:
     begun = record.read(opened)
     if begun and begun.is_switching:  # the other version may need a correction, and `haop up` is refused
         return True
-    if is_ending or wishes.problem(opened):
+    if is_ending or desired_configuration.problem(opened):
         return False
     # `haop up` would change to these programs without comparing their collations.
-    return wishes.differs(opened) and current(wishes.read(opened).project.spec) != current(opened.spec)
+    return desired_configuration.differs(opened) and current(
+        desired_configuration.read(opened).project.spec
+    ) != current(opened.spec)
 
 
 def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | None) -> Programs:

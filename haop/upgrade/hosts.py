@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from haop.cluster import Cluster
-from haop.docker import engine, lineage, registry
+from haop.docker import base_image, engine, registry
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed, HostUnreachable, Refused
 from haop.model.config.hosts import VOTER
@@ -53,17 +53,19 @@ def stage(new: Cluster, trial: Cluster, image: Image, origin: Containers, progre
     Raises:
         Refused: a host cannot get the image, or its build fails.
     """
-    spec, base, staged = new.project.spec, lineage.of(origin, image.id), trial.services()
+    spec, base, staged = new.project.spec, base_image.of(origin, image.id), trial.services()
     users = {
         name: each for name, each in new.services().items() if image.name in {each.image, *each.arguments.values()}
     }
     hosts = {host: _containers(new, host) for host in map(spec.host_of, users)}
     # A host of another architecture has pulled another variant.
-    bases = {there: lineage.of(there, image.own_name) or base for there in hosts.values()}
-    tags = [Tag(there, image.own_name, image.name) for there in bases if lineage.of(there, image.name) != bases[there]]
+    bases = {there: base_image.of(there, image.own_name) or base for there in hosts.values()}
+    tags = [
+        Tag(there, image.own_name, image.name) for there in bases if base_image.of(there, image.name) != bases[there]
+    ]
     for name, service in users.items():
         there = hosts[spec.host_of(name)]
-        if service.build and not lineage.is_built_on(there, str(service.image), bases[there]):
+        if service.build and not base_image.is_built_on(there, str(service.image), bases[there]):
             tags.append(Tag(there, str(staged[name].image), str(service.image)))
     if tags:
         origin.tag(image.id, image.own_name)
@@ -84,7 +86,7 @@ def _give(image: Image, origin: Containers, host: str, there: Containers, progre
                 registry.transfer(image.own_name, published, origin, there, report)
             except CommandFailed as error:
                 raise Refused(f"{host} cannot get the image {image.name}: {error.message}", hint=hint) from error
-    is_same = lineage.of(there, image.own_name) == lineage.of(origin, image.id)
+    is_same = base_image.of(there, image.own_name) == base_image.of(origin, image.id)
     if is_same and (theirs := engine.architecture(there.client)) != engine.architecture(origin.client):
         raise Refused(f"{host} has the architecture {theirs}, and got the image {image.name} of another", hint=hint)
 

@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from haop.cluster import Cluster, command_lock
-from haop.docker import lineage
+from haop.docker import base_image
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import version
-from haop.operations import render, restart, status, switchover, up, wishes
+from haop.operations import desired_configuration, render, restart, status, switchover, up
 from haop.postgres.connection import connected
-from haop.project import config_file, relation
+from haop.project import config_file, pairing
 from haop.project.audit import audited
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, record
@@ -48,7 +48,7 @@ class Plan:
     new: Cluster
     primary: str
     image: images.Image | None
-    base: lineage.Lineage | None  # of that image, if the nodes run one that is built on it
+    base: base_image.Lineage | None  # of that image, if the nodes run one that is built on it
     tags: Sequence[images.Tag]
     build: Build
     outdated: Mapping[str, Build]  # the nodes to restart, with what they run
@@ -110,7 +110,7 @@ class Plan:
         if self.indexes:
             yield "until its rebuild an index may miss rows or accept duplicates; during it, its table's queries wait"
             yield "to be safe from that, stop the application first"
-        if self.outdated and (follower := relation.follower_of(self.new.project.records)):
+        if self.outdated and (follower := pairing.follower_of(self.new.project.records)):
             yield f"the follower {follower} keeps its programs until you run haop follow there"
         yield from self.warnings
 
@@ -122,7 +122,7 @@ class _Choice:
     new: Cluster
     tried: Cluster
     image: images.Image | None = None
-    base: lineage.Lineage | None = None
+    base: base_image.Lineage | None = None
     tags: Sequence[images.Tag] = ()
 
 
@@ -138,7 +138,7 @@ def plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
 
 
 def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
-    if wishes.needs_sql(wishes.applied_project(cluster.project.root), cluster.project):
+    if desired_configuration.needs_sql(desired_configuration.applied_project(cluster.project.root), cluster.project):
         raise Refused(
             "the folder changes the programs together with passwords, roles, databases or the durability",
             hint=Hint("name the former programs in haop.toml; haop up; then upgrade with --image or --bindir", "up"),
@@ -237,7 +237,7 @@ def _choose_image(old: Cluster, new: Cluster, primary: str, progress: Progress, 
     trial = named(image.own_name)
     # A name with a digest means the same image on all hosts, and each pulls it for its build.
     staged = () if "@" in image.name else hosts.stage(new, trial, image, origin, progress)
-    return _Choice(new, trial if staged else new, image, lineage.of(origin, image.id), [*tags, *staged])
+    return _Choice(new, trial if staged else new, image, base_image.of(origin, image.id), [*tags, *staged])
 
 
 def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer:
@@ -261,13 +261,13 @@ def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer
     return offer
 
 
-def _build(cluster: Cluster, node: str, new: Build, base: lineage.Lineage | None) -> Build:
+def _build(cluster: Cluster, node: str, new: Build, base: base_image.Lineage | None) -> Build:
     """What a node runs. `base` is the lineage of the image of `new`, whose ID may be another on the node's host."""
     container = cluster.runtime.containers(node).inspect(node) if cluster.deployment.in_containers else None
     image = container["Image"] if container else None
     if image and base:
         there = cluster.runtime.containers(node)
-        image = new.image if lineage.is_built_on(there, image, base) else lineage.base_of(there, image) or image
+        image = new.image if base_image.is_built_on(there, image, base) else base_image.base_of(there, image) or image
     with connected(cluster.runtime.endpoint(node), cluster.accounts.admin, answer_seconds=60) as link:
         number, description, bindir = link.execute(_BUILD).fetchall()[0]
     return Build(number, description, bindir, image)

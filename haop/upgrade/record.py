@@ -8,7 +8,7 @@ from enum import StrEnum
 from shlex import quote
 
 from haop.model.hint import Hint
-from haop.project import Project, relation
+from haop.project import Project, pairing
 from haop.project.record_file import RecordFile
 
 MINOR_REMEDY = Hint("complete the upgrade: haop up; haop upgrade", "up")
@@ -154,7 +154,7 @@ def _file(project: Project) -> RecordFile[Record]:
 
 def for_follower(project: Project) -> list[str]:
     """The line of a plan about the second machine, if there is one."""
-    follower = relation.follower_of(project.records)
+    follower = pairing.follower_of(project.records)
     return (
         [f"the follower {follower} keeps the present data, and gets no commits until haop follow there"]
         if follower

@@ -13,9 +13,9 @@ from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
-from haop.drills.catalogue import find
 from haop.drills.measure import Result
 from haop.drills.run import DrillRun
+from haop.drills.scenarios import find
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from tests import support

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from haop.backup import folder as repository_folder
-from haop.backup import former
+from haop.backup import previous_version
 from haop.backup.repository import Lineage, Repository, active_lineages, parse
 from haop.errors import Refused
 from tests import support
@@ -156,7 +156,7 @@ def test_a_former_history_is_not_production(found, active):
 
 
 def test_only_a_known_other_version_is_refused():
-    former.require_version(Lineage(name="original", repository=Repository()), 18)
+    previous_version.require_version(Lineage(name="original", repository=Repository()), 18)
     with pytest.raises(Refused, match="backups of PostgreSQL 15") as refusal:
-        former.require_version(Lineage(name="original", repository=Repository(postgres=15)), 18)
+        previous_version.require_version(Lineage(name="original", repository=Repository(postgres=15)), 18)
     assert "set postgres = 15 in haop.toml" in refusal.value.hint

@@ -9,7 +9,7 @@ import typer
 from haop.cli.app import app
 from haop.cli.copies import DESTRUCTIVE, require_own_folder
 from haop.cluster import Cluster
-from haop.project import applied, audit, load, own_folder, replacement
+from haop.project import applied, audit, load, project_folder, replacement
 from tests import support
 from tests.backup.support import with_repository
 from tests.copies import assert_refused, copy_of
@@ -39,7 +39,7 @@ def started(folder, runtime):
     """A project with backups, and the records of a first start."""
     project = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "backups").project
     (project.state / "local").mkdir(exist_ok=True)
-    own_folder.claim(project)
+    project_folder.claim(project)
     return project.root
 
 
@@ -93,7 +93,7 @@ def test_a_copy_may_delete_if(shop, haop, why):
         edit(copy / "haop.toml", '/backups"', '/others"')
     else:
         assert haop("-C", str(copy), "join", "--take-over").code == 0
-    assert own_folder.find(load(copy)) == (copy if why == "taken over" else None)
+    assert project_folder.find(load(copy)) == (copy if why == "taken over" else None)
 
 
 def test_damaged_record_refuses_only_what_deletes(shop, haop):

@@ -13,7 +13,7 @@ from haop.check.results import Check, CheckReport, Outcome
 from haop.cli.app import app
 from haop.cli.output import check, console, doctor, drill
 from haop.cli.output import status as tables
-from haop.drills.catalogue import drills
+from haop.drills.scenarios import drills
 from haop.drills.series import Series
 from haop.model.config.spec import ClusterSpec, NodeSpec
 from haop.model.finding import Finding, Severity

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from haop.cluster import Cluster
-from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
+from haop.drills.scenarios import find
 from haop.operations import render
 from haop.system.waiting import wait_until
 from tests import support

@@ -1,6 +1,6 @@
 """The drills that each deployment can run, and those that it refuses."""
 
-from haop.drills.catalogue import drills
+from haop.drills.scenarios import drills
 
 _EVERYWHERE = (
     "connection-storm", "flapping-replication", "kill", "null", "out-of-memory", "partition-clients", "pause",

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from haop.cluster import Cluster
-from haop.drills.catalogue import drills, find, require_known
 from haop.drills.measure import Result
 from haop.drills.run import DrillRun
+from haop.drills.scenarios import drills, find, require_known
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from haop.operations.up import up

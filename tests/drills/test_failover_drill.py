@@ -10,11 +10,11 @@ import pytest
 from haop.cluster import Cluster
 from haop.drills import ledger as ledger_file
 from haop.drills import queries
-from haop.drills.catalogue import find
 from haop.drills.ledger import Ledger, Outcome
 from haop.drills.measure import Result, judge, measure
 from haop.drills.report import Report
 from haop.drills.run import DrillRun
+from haop.drills.scenarios import find
 from haop.drills.summary import anomalous_rows
 from haop.drills.workload import Workload
 from haop.errors import NoPrimary

@@ -15,11 +15,11 @@ from haop.cli.output import drill
 from haop.cluster import Cluster
 from haop.drills import export, history, series
 from haop.drills import run as repeat
-from haop.drills.catalogue import find
 from haop.drills.measure import Measurement, Result, Verdict
 from haop.drills.preflight import expected
 from haop.drills.report import NOTES, Application, Event, Promoter, Report, store
 from haop.drills.run import DrillRun
+from haop.drills.scenarios import find
 from haop.errors import NoPrimary
 from haop.project import intent
 from haop.system import state_file

@@ -20,7 +20,7 @@ from haop.follow.application.places import Place, Places
 from haop.follow.application.protocol import Inherited, Module, Served, Task
 from haop.follow.application.receiver import Receiver
 from haop.follow.application.store import Store
-from haop.project import copied_files
+from haop.project import file_sync_status
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -61,7 +61,7 @@ class Folders:
         with self.daemon(theirs) as url:
             served = Served(at=time.time() + later, user=1001, group=1002, modules=modules, inherited=inherited)
             Receiver(task, self.folder, self.store).copy(url, served, time.time(), is_last=is_last)
-        return copied_files.read(self.folder)
+        return file_sync_status.read(self.folder)
 
     def complete(self, **options):
         state = self.copy(**options)

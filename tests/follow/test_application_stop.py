@@ -14,8 +14,8 @@ from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan
 from haop.follow.application import lease, starting, stopping
 from haop.follow.promotion_plan import Plan, Way
-from haop.project import relation
-from haop.project.relation import Relation, Stage
+from haop.project import pairing
+from haop.project.pairing import Pairing, Stage
 from haop.system.waiting import wait_until
 from tests.clock import FakeClock
 from tests.observed import haop_toml
@@ -76,7 +76,7 @@ def project(tmp_path, monkeypatch, docker):
     for module in (starting, stopping, promotion_plan):
         monkeypatch.setattr(module, "lines_of", lambda _project: LINES)
     monkeypatch.setattr(lease.locks, "command", lambda _project: None)
-    relation.write(tmp_path, Relation(stage=Stage.FOLLOWER, peer="first", term=4))
+    pairing.write(tmp_path, Pairing(stage=Stage.FOLLOWER, peer="first", term=4))
     return SimpleNamespace(records=tmp_path, spec=haop_toml(), whole=SimpleNamespace(spec=haop_toml()))
 
 

@@ -12,7 +12,7 @@ from haop.follow.application import containers, places, private_parents, readine
 from haop.follow.application.declared import Mount
 from haop.follow.application.places import Place, Places
 from haop.follow.application.survey import Found, Survey
-from haop.project import copied_files, find, load
+from haop.project import file_sync_status, find, load
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
@@ -108,10 +108,10 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     assert copied(first).keys() == copied(second).keys() == {".", "uploads", "later"}
 
     former, before = second.folder, load(find(second.folder))
-    container, records = copied_files.container_name(before.spec.name), before.records
+    container, records = file_sync_status.container_name(before.spec.name), before.records
     second.folder = former.rename(former.with_name(f"new{project}"))
     stacks.docker("stop", container)
-    wait_until(lambda: str(former) in str(copied_files.read(records).problem), deadline=60, waiting_for="the guard")
+    wait_until(lambda: str(former) in str(file_sync_status.read(records).problem), deadline=60, waiting_for="the guard")
     assert not (former / "compose.yaml").exists()
     second.haop("up")
     containers.copy_now(Cluster.of(load(find(second.folder))), NO_PROGRESS)

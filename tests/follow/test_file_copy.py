@@ -17,8 +17,8 @@ import pytest
 from haop.follow.application import rsync
 from haop.follow.application.protocol import Inherited
 from haop.follow.application.update import Update
-from haop.project import copied_files
-from haop.project.copied_files import Obstacle
+from haop.project import file_sync_status
+from haop.project.file_sync_status import Obstacle
 from tests.follow.folders import (
     DAY,
     MARKS,
@@ -49,7 +49,7 @@ def test_any_name_is_copied_replaced_and_deleted(pair):
     assert contents(pair.follower) == contents(pair.source)
     for name in names:
         (pair.source / name).unlink()
-    copied_files.acknowledge(pair.folder, pair.complete().held)
+    file_sync_status.acknowledge(pair.folder, pair.complete().held)
     assert pair.complete().edited == ()
     assert contents(pair.follower) == {"rest": "1"}
     assert pair.kept() == sorted((name, text) for name in names for text in "12")

@@ -6,7 +6,7 @@ import pytest
 
 from haop.follow import findings, stored
 from haop.postgres import roles
-from haop.project import ENV, env_file, relation, toml_text
+from haop.project import ENV, env_file, pairing, toml_text
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -60,7 +60,7 @@ def test_hand_over_after_new_passwords_and_limits(pair):
     records = follower.cluster.project.records
 
     def has_replayed():
-        here = relation.contact(records).own.position
+        here = pairing.contact(records).own.position
         return here and here.lsn >= written.position
 
     wait_until(has_replayed, deadline=90, pause=0.5, waiting_for="the follower to replay by itself")
@@ -98,9 +98,9 @@ def test_emergency_with_a_stopped_node_whose_wal_has_unknown_limits_and_password
     wal, copy = f"{old.project.spec.layout.data}/pg_wal", follower.folder.parent / "wal"
     stacks.docker("cp", f"{source.container(primary)}:{wal}", str(copy))
     stacks.docker("cp", f"{copy}/.", f"{follower.container('db1')}:{wal}")
-    theirs = stored.read(records, relation.THEIRS)
+    theirs = stored.read(records, pairing.THEIRS)
     unfit = with_parameters(theirs["haop.toml"], shared_buffers="8000GB", shared_preload_libraries="only_there")
-    stored.write(records, relation.THEIRS, {**theirs, "haop.toml": unfit})
+    stored.write(records, pairing.THEIRS, {**theirs, "haop.toml": unfit})
 
     done = follower.try_haop("promote", "--accept-loss", answer="y")
     said = " ".join((done.stdout + done.stderr).split())

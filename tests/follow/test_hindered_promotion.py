@@ -8,9 +8,9 @@ from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.follow import configuration, hand_over, last_changes, promotion, promotion_plan, running_promotion, stored
 from haop.follow.hand_over import HandOver
 from haop.follow.promotion_plan import Plan, Way
-from haop.project import CONFIG, ENV, config_file, load, relation, toml_text
-from haop.project.copied_files import CopiedFiles
-from haop.project.relation import Relation, Stage
+from haop.project import CONFIG, ENV, config_file, load, pairing, toml_text
+from haop.project.file_sync_status import FileSyncStatus
+from haop.project.pairing import Pairing, Stage
 from haop.system.progress import NO_PROGRESS
 from tests import support
 
@@ -20,19 +20,21 @@ pytestmark = pytest.mark.quick
 @pytest.fixture
 def cluster(folder):
     made = support.make_project(folder / "shop")
-    relation.write(made.project.records, Relation(stage=Stage.FOLLOWER, peer="first"))
+    pairing.write(made.project.records, Pairing(stage=Stage.FOLLOWER, peer="first"))
     return made
 
 
 def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database_down(cluster, monkeypatch):
     def run(cluster, chosen, operator, _before):
         assert HandOver(cluster, chosen, operator).run(Mock())
-        relation.write(cluster.project.records, Relation(stage=Stage.SOURCE, peer="first", term=1))
+        pairing.write(cluster.project.records, Pairing(stage=Stage.SOURCE, peer="first", term=1))
         return Mock(failure=None)
 
     full, operator = HaopError("not all files were copied"), MagicMock()
     monkeypatch.setattr(hand_over.places, "copied", bool)
-    monkeypatch.setattr(hand_over.containers, "copy_now", Mock(side_effect=[CopiedFiles(term=0, since=0), full, full]))
+    monkeypatch.setattr(
+        hand_over.containers, "copy_now", Mock(side_effect=[FileSyncStatus(term=0, since=0), full, full])
+    )
     monkeypatch.setattr(HandOver, "_require_all_mounts", Mock())
     monkeypatch.setattr(HandOver, "_catch_up", Mock())
     monkeypatch.setattr(HandOver, "_stop_writes", Mock())
@@ -47,7 +49,7 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
 
 @pytest.mark.parametrize(("stage", "is_announced"), [(Stage.FOLLOWER, True), (Stage.PROMOTING, False)])
 def test_resumed_promotion_lets_the_link_wait_for_news(tmp_path, monkeypatch, stage, is_announced):
-    relation.write(tmp_path, Relation(stage=stage, peer="first"))
+    pairing.write(tmp_path, Pairing(stage=stage, peer="first"))
     monkeypatch.setattr(last_changes, "take", lambda cluster, _progress: cluster)
     monkeypatch.setattr(promotion, "_run", lambda *_: running_promotion.exists(tmp_path))
     chosen = Plan(Way.RESUME if stage.claims_writes else Way.ALONE, "first")
@@ -74,8 +76,8 @@ def test_service_that_cannot_be_created_costs_neither_promotion_nor_durability(c
     text = toml_text.with_key(text, "endpoint", "port", 6400)
     if has_setting:
         text = toml_text.with_key(text, "postgres.parameters", "work_mem", "9MB")
-    stored.write(project.records, relation.BASE, {CONFIG: project.config, ENV: project.text(ENV)})
-    stored.write(project.records, relation.THEIRS, {CONFIG: text, ENV: project.text(ENV)})
+    stored.write(project.records, pairing.BASE, {CONFIG: project.config, ENV: project.text(ENV)})
+    stored.write(project.records, pairing.THEIRS, {CONFIG: text, ENV: project.text(ENV)})
     monkeypatch.setattr(last_changes, "_apply", apply)
     changes = configuration.pending(project)
     result = last_changes._apply_what_starts(cluster, changes, changes.parts, NO_PROGRESS)

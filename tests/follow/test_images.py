@@ -11,15 +11,15 @@ from haop.docker.containers import Containers
 from haop.follow import images, serving
 from haop.follow.application import reporting, service_images, stale_services, starting
 from haop.follow.promotion_plan import Plan, Way
-from haop.project import relation, running_services
-from haop.project.relation import Relation, Stage
+from haop.project import pairing, running_services
+from haop.project.pairing import Pairing, Stage
 from haop.project.running_services import RunningService, ServicesReport
 from haop.system.progress import NO_PROGRESS
 from tests.compose.stacks import docker
 from tests.conftest import require_compose
 from tests.journeys.owner import Shell
 
-OWN = Relation(stage=Stage.SOURCE, peer="first", term=1)
+OWN = Pairing(stage=Stage.SOURCE, peer="first", term=1)
 
 
 class Promoted:
@@ -28,7 +28,7 @@ class Promoted:
     def __init__(self, folder):
         self.name, self.folder, self.shell = f"images-{secrets.token_hex(3)}", folder, Shell(None, folder)
         self.project = Mock(records=folder)
-        relation.write(folder, OWN)
+        pairing.write(folder, OWN)
         self.build(2)
         theirs = RunningService(name="web", image=images.find(Containers("", None), self.name))
         running_services.receive(folder, ServicesReport(term=0, services=(theirs,)))

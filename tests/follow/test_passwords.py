@@ -12,9 +12,9 @@ from haop.follow import configuration, passwords, running_promotion, stored
 from haop.follow.exchange import Exchange
 from haop.postgres import roles
 from haop.postgres.accounts import Accounts
-from haop.project import CONFIG, ENV, relation
+from haop.project import CONFIG, ENV, pairing
+from haop.project.pairing import Pairing, Stage
 from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
-from haop.project.relation import Relation, Stage
 
 pytestmark = pytest.mark.quick
 
@@ -56,8 +56,8 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
     monkeypatch.setattr(of_application.databases, "primary", nullcontext)
     monkeypatch.setattr(of_application, "of_stack", lambda _: [*stack])
     for password in env:
-        stored.note_earlier_passwords(tmp_path, relation.THEIRS, files(password))
-        stored.write(tmp_path, relation.THEIRS, files(password))
+        stored.note_earlier_passwords(tmp_path, pairing.THEIRS, files(password))
+        stored.write(tmp_path, pairing.THEIRS, files(password))
     if held:
         (tmp_path / "secrets").mkdir()
         (tmp_path / HELD_PASSWORDS).write_text(json.dumps({"shop": held}))
@@ -72,15 +72,15 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
 
 
 def test_former_source_takes_the_password_of_a_role_although_it_has_changed_that_itself(tmp_path):
-    relation.write(tmp_path, Relation(stage=Stage.FOLLOWER, peer="second"))
-    stored.write(tmp_path, relation.BASE, files("a"))
-    stored.write(tmp_path, relation.THEIRS, files("c"))
+    pairing.write(tmp_path, Pairing(stage=Stage.FOLLOWER, peer="second"))
+    stored.write(tmp_path, pairing.BASE, files("a"))
+    stored.write(tmp_path, pairing.THEIRS, files("c"))
     changes = configuration.pending(SimpleNamespace(records=tmp_path, config="", text=files("b").get))
     assert changes.variables.change(files("b")[ENV]) == "DATABASE_PASSWORD=c\nREDIS_PASSWORD=b\n"
 
 
 def test_recorded_promotion_waits_for_news_unless_its_command_runs(tmp_path):
-    relation.write(tmp_path, own := Relation(stage=Stage.PROMOTING, peer="first", term=1))
+    pairing.write(tmp_path, own := Pairing(stage=Stage.PROMOTING, peer="first", term=1))
     exchange = Exchange(tmp_path, tmp_path, None, own)
     assert exchange.role == "undecided"
     with running_promotion.announced(tmp_path):

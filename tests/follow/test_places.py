@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from haop.adoption import application
-from haop.adoption.copy import with_paths_in
+from haop.adoption.copied_folder import with_paths_in
 from haop.adoption.record import AdoptedVolume, ComposeProject, Override, Record
 from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan
@@ -22,7 +22,7 @@ from haop.follow.files import specification
 from haop.follow.images import ServiceImage
 from haop.monitoring.alerts import alert_of
 from haop.project import running_services
-from haop.project.relation import Stage
+from haop.project.pairing import Stage
 from haop.project.running_services import Image, RunningService, ServicesReport
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker Compose")]

@@ -12,7 +12,7 @@ import pytest
 from haop.guard import failed_services
 from haop.model.service import State
 from haop.operations import status
-from haop.project import relation
+from haop.project import pairing
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -105,6 +105,6 @@ def test_service_that_was_stopped_stays_stopped(shop):
 
 def test_failed_service_stays_stopped_on_a_superseded_machine(shop, monkeypatch):
     assert failed_services._may_start(shop)
-    monkeypatch.setattr(relation, "read", lambda _: SimpleNamespace(stage=relation.Stage.SUPERSEDED))
+    monkeypatch.setattr(pairing, "read", lambda _: SimpleNamespace(stage=pairing.Stage.SUPERSEDED))
     assert not failed_services._may_start(shop)
     monkeypatch.undo()

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from haop.project import guard_hold, relation
+from haop.project import guard_hold, pairing
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -72,5 +72,5 @@ def test_two_machines_keep_their_roles_over_boots_without_homes(folder, runtime)
         wait_until(lambda: second.takes_writes, deadline=90, pause=0.5, waiting_for="the source")
         second.write("booted")
         first.await_notes({"first", "booted"})
-        assert [relation.stage_of(each.records) for each in projects] == ["follower", "source"]
+        assert [pairing.stage_of(each.records) for each in projects] == ["follower", "source"]
         assert not first.takes_writes

@@ -17,7 +17,7 @@ from haop.engines.patroni.engine import PatroniEngine
 from haop.etcd import https
 from haop.model.health import Health
 from haop.model.service import State
-from haop.operations import status, wishes
+from haop.operations import desired_configuration, status
 from haop.operations.apply import apply
 from haop.operations.up import up
 from haop.project import actor, guard_hold, load, toml_text
@@ -163,7 +163,7 @@ def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, sho
     stale = haop("-C", str(first), "status")
     assert (stale.code, "was changed on another machine" in stale.out) == (0, True), stale
     for _ in range(2):  # as in a restore; the second time, its own applied copy has the new passwords
-        apply(Cluster.of(wishes.applied_project(first)), NO_PROGRESS)
+        apply(Cluster.of(desired_configuration.applied_project(first)), NO_PROGRESS)
     refused = haop("-C", str(first), "up", "--yes")
     assert (refused.code, "was changed on another machine" in refused.err) == (2, True), refused.err
     # The first operator copies the new .env, then reverts the passwords.

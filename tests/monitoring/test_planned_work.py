@@ -17,9 +17,9 @@ from haop.monitoring import container, expected, messages, planned_stop
 from haop.monitoring.expected import NOTHING, Expected
 from haop.monitoring.snapshot import SlowMetrics, Snapshot
 from haop.operations.status import Assessment
-from haop.project import guard_hold, locks, planned_work, relation
+from haop.project import guard_hold, locks, pairing, planned_work
+from haop.project.pairing import Contact, Divergence, Pairing, Position, Report, Stage
 from haop.project.planned_work import PROMOTE, STACK_STOPPED
-from haop.project.relation import Contact, Divergence, Position, Relation, Report, Stage
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from tests import support
@@ -43,8 +43,8 @@ def machine(folder):
     project = support.make_project(folder / "shop").project
 
     def in_stage(stage, theirs, **facts):
-        relation.write(project.records, Relation(stage=stage, peer="other"))
-        relation.write_contact(project.records, contact_of(stage, theirs, **facts))
+        pairing.write(project.records, Pairing(stage=stage, peer="other"))
+        pairing.write_contact(project.records, contact_of(stage, theirs, **facts))
         spec = replace(project.spec, sidecars={Link.name: Link()})
         return replace(project, spec=spec.as_follower() if stage.has_one_node else spec)
 
@@ -81,8 +81,8 @@ def test_restart_is_announced_until_the_primary_answers(machine):
         announcement.renew(project)
     announcement.renew(project)
     assert alerted(project) == REAL | {"unreachable", "addon-down"}
-    contact = relation.contact(project.records)
-    relation.write_contact(project.records, replace(contact, own=replace(contact.own, position=AT)))
+    contact = pairing.contact(project.records)
+    pairing.write_contact(project.records, replace(contact, own=replace(contact.own, position=AT)))
     announcement.renew(project)
     assert alerted(project) == CODES
 
@@ -99,7 +99,7 @@ def test_note_of_a_stopped_stack_expires_without_the_guard(machine):
 def test_stack_that_stays_stopped_is_no_lost_machine_until_it_is_silent():
     def seen(**facts):
         contact = contact_of(Stage.FOLLOWER, Stage.SOURCE, work=STACK_STOPPED, **facts)
-        found = findings.findings(Relation(stage=Stage.FOLLOWER, peer="other"), contact, 100, "db1")
+        found = findings.findings(Pairing(stage=Stage.FOLLOWER, peer="other"), contact, 100, "db1")
         return having(*found, primary=None, source="other")
 
     run = Run()
@@ -112,7 +112,7 @@ def test_stack_that_stays_stopped_is_no_lost_machine_until_it_is_silent():
 
 def test_former_source_has_a_message_only_after_a_hand_over(machine):
     project = machine(Stage.FOLLOWER, Stage.SOURCE)
-    own = relation.read(project.records)
+    own = pairing.read(project.records)
     announcement.of_new_role(project, replace(own, divergence=Divergence(commits=1)))
     announcement.of_new_role(project, replace(own, stage=Stage.SOURCE))
     announcement.of_new_role(project, own)

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from haop.cluster import Cluster
-from haop.drills.catalogue import find
 from haop.drills.run import DrillRun
+from haop.drills.scenarios import find
 from haop.errors import NoPrimary
 from haop.model.health import Health
 from haop.operations import status, switchover

@@ -14,12 +14,12 @@ from haop.model.finding import Severity
 from haop.monitoring.alerts import alert_of
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
-from haop.project import copied_files, relation
-from haop.project.copied_files import CopiedFiles, FilesReport, HeldDeletion, Obstacle
-from haop.project.relation import Contact, Position, Relation, Report, Stage
+from haop.project import file_sync_status, pairing
+from haop.project.file_sync_status import FilesReport, FileSyncStatus, HeldDeletion, Obstacle
+from haop.project.pairing import Contact, Pairing, Position, Report, Stage
 
 NOW = 10_000
-FRESH = CopiedFiles(term=1, since=0, copied_at=NOW - 30, source_time=86400)
+FRESH = FileSyncStatus(term=1, since=0, copied_at=NOW - 30, source_time=86400)
 both_machines = pytest.mark.parametrize("stage", [Stage.SOURCE, Stage.FOLLOWER])
 
 
@@ -30,7 +30,7 @@ def found_on(stage, *, silent=0, **changes):
     follower = replace(source, stage=Stage.FOLLOWER, files=files)
     own, theirs, now = (follower, source, NOW) if stage is Stage.FOLLOWER else (source, follower, NOW + 3600)
     contact = Contact(at=now, peer="other", own=own, theirs=theirs, seen_at=now - silent)
-    return [*findings.findings(Relation(stage=stage, peer="other", term=1), contact, now, "db1")]
+    return [*findings.findings(Pairing(stage=stage, peer="other", term=1), contact, now, "db1")]
 
 
 @both_machines
@@ -105,18 +105,18 @@ def exchange(tmp_path, monkeypatch):
     """Starts both links anew, lets them exchange reports, and returns the contacts of the source and the follower."""
 
     def link(stage, is_on):
-        own, records = Relation(stage=stage, peer="other", peer_certificate="any", term=1), tmp_path / stage
-        relation.write(records, own)
+        own, records = Pairing(stage=stage, peer="other", peer_certificate="any", term=1), tmp_path / stage
+        pairing.write(records, own)
         settings = {"files": {}, "copy_container": "shop-files"} if is_on else {"files": {}}
         (records / SETTINGS).write_text(json.dumps(settings))
         return Exchange(records, records, None, own)
 
     def run(state, *, is_on=True):
         source, follower = link(Stage.SOURCE, is_on), link(Stage.FOLLOWER, is_on)
-        copied_files.write(tmp_path / Stage.FOLLOWER, state)
+        file_sync_status.write(tmp_path / Stage.FOLLOWER, state)
         monkeypatch.setattr(channel, "ask", lambda _, __, request: source.answer(json.loads(channel.line(request))))
         follower.take_turn()
-        return [relation.contact(tmp_path / stage) for stage in (Stage.SOURCE, Stage.FOLLOWER)]
+        return [pairing.contact(tmp_path / stage) for stage in (Stage.SOURCE, Stage.FOLLOWER)]
 
     monkeypatch.setattr(Exchange, "observe", lambda _: None)
     return run

@@ -11,7 +11,7 @@ import pytest
 from haop.errors import Refused
 from haop.follow import configuration, divergence, findings, roles
 from haop.follow.remote import Remote
-from haop.project.relation import Contact, Position, Relation, Report, Stage
+from haop.project.pairing import Contact, Pairing, Position, Report, Stage
 
 AT = Position(system="1", version=180001, timeline=1, lsn=2**26, is_streaming=True)
 BASE = '[cluster]\nname = "shop"\ndurability = "async"\n\n[postgres.parameters]\nwork_mem = "4MB"\n'
@@ -19,7 +19,7 @@ BASE = '[cluster]\nname = "shop"\ndurability = "async"\n\n[postgres.parameters]\
 
 @pytest.mark.parametrize(("ours", "theirs"), [*itertools.product(Stage, Stage)])
 def test_only_a_higher_term_that_takes_writes_fences(ours, theirs):
-    own = Relation(stage=ours, peer="other", term=1)
+    own = Pairing(stage=ours, peer="other", term=1)
     assert {roles.after_contact(own, Report(stage=theirs, term=term)) for term in (0, 1)} == {own}
     after = roles.after_contact(own, Report(stage=theirs, term=2))
     assert not after.stage.claims_writes if theirs.claims_writes else after == own
@@ -28,7 +28,7 @@ def test_only_a_higher_term_that_takes_writes_fences(ours, theirs):
 @pytest.mark.parametrize(("is_lossless", "stage"), [(True, Stage.FOLLOWER), (False, Stage.SUPERSEDED)])
 def test_cluster_that_has_yielded_follows_only_if_its_last_record_has_arrived(is_lossless, stage):
     theirs = Report(stage=Stage.SOURCE, term=1, is_lossless=is_lossless)
-    assert roles.after_contact(Relation(stage=Stage.YIELDED, peer="other"), theirs).stage is stage
+    assert roles.after_contact(Pairing(stage=Stage.YIELDED, peer="other"), theirs).stage is stage
 
 
 def test_changes_of_the_source_arrive_and_those_of_the_follower_stay():
@@ -90,7 +90,7 @@ def test_passwords_arrive_but_not_the_cluster_id():
 def test_finding_of_a_follower_names_its_command(follower, source, silent, code, hint):
     own, theirs = Report(stage=Stage.FOLLOWER, term=0, position=follower), Report(stage=Stage.SOURCE, term=0)
     contact = Contact(at=100, peer="first", own=own, theirs=replace(theirs, position=source), seen_at=100 - silent)
-    (found,) = findings.findings(Relation(stage=Stage.FOLLOWER, peer="first", url="ssh://first/x"), contact, 100, "db1")
+    (found,) = findings.findings(Pairing(stage=Stage.FOLLOWER, peer="first", url="ssh://first/x"), contact, 100, "db1")
     assert (found.code, hint in found.hint) == (code, True)
 
 
@@ -107,7 +107,7 @@ def test_a_moment_of_lag_or_without_a_stream_is_no_finding(facts, codes):
     theirs = Report(stage=Stage.FOLLOWER, term=0, position=replace(AT, is_streaming="broken_at" not in facts))
     own = Report(stage=Stage.SOURCE, term=0, position=AT)
     contact = Contact(at=100, peer="second", own=own, theirs=theirs, seen_at=100, **facts)
-    found = findings.findings(Relation(stage=Stage.SOURCE, peer="second"), contact, 100, "db1")
+    found = findings.findings(Pairing(stage=Stage.SOURCE, peer="second"), contact, 100, "db1")
     assert [each.code for each in found] == codes
 
 

@@ -6,7 +6,7 @@ from functools import reduce
 
 import pytest
 
-from haop.backup import copy
+from haop.backup import staging_cluster
 from haop.cluster import Cluster
 from haop.move import configuration, services
 from haop.operations.init import InitOptions, write_project
@@ -177,7 +177,7 @@ def moved(old, **options):
 
 def copied(old):
     folder = old.root.with_name("new")
-    new = write_project(folder, copy._files(Cluster.of(old), folder, copy.Options(InitOptions())))
+    new = write_project(folder, staging_cluster._files(Cluster.of(old), folder, staging_cluster.Options(InitOptions())))
     return new, differences.between(old, new, {})
 
 

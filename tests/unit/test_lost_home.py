@@ -13,7 +13,7 @@ import pytest
 from haop.engines import discarded_wal
 from haop.guard.failed_services import has_its_role
 from haop.guard.other_machine import OtherMachine
-from haop.project import applied, relation
+from haop.project import applied, pairing
 from haop.system import mirror, state_file
 from haop.system.files import shipped
 
@@ -47,12 +47,12 @@ def test_a_lost_home_gets_back_what_was_written_last_and_nothing_that_was_remove
         state_file.write(home / "guard" / "last", primary, mode=0o600)
     state_file.replace(home / "guard" / "pause.json", "{}")
     state_file.remove(home / "guard" / "pause.json")
-    relation.write(home, own := relation.Relation(stage=relation.Stage.YIELDED, peer="b", term=3))
+    pairing.write(home, own := pairing.Pairing(stage=pairing.Stage.YIELDED, peer="b", term=3))
     shutil.rmtree(home)
     (home / "link").mkdir(parents=True)  # as Docker does for a mount
 
     assert shell(home, "await_commands -n; refill_home") == 0
-    assert (applied.of_folder(home / "guard"), relation.read(home)) == ({"last": b"db2"}, own)
+    assert (applied.of_folder(home / "guard"), pairing.read(home)) == ({"last": b"db2"}, own)
     assert [(home / name).stat().st_mode & 0o777 for name in (".", "link", "guard/last")] == [0o700, 0o700, 0o600]
 
 
@@ -95,10 +95,10 @@ def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
 
 def test_a_guard_that_has_lost_its_relation_does_not_act_but_one_whose_relation_has_ended_does(home):
     project = SimpleNamespace(records=home, spec=SimpleNamespace(follows=False, has_link=True))
-    (home / relation.FOLDER).mkdir()
+    (home / pairing.FOLDER).mkdir()
     assert "is missing" in OtherMachine(project).why_wait()
     assert not has_its_role(project)
-    relation.forget(home)
+    pairing.forget(home)
     assert (OtherMachine(project).why_wait(), has_its_role(project)) == (None, True)
 
 

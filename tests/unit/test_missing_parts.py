@@ -6,7 +6,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from haop.cluster import adopted_volume
-from haop.cluster.missing_parts import explained
+from haop.cluster.missing_resources import explained
 from haop.errors import Refused
 from haop.model.finding import Finding, Severity
 from haop.model.part import Kind, Part

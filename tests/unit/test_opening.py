@@ -7,9 +7,9 @@ from functools import partial
 import pytest
 
 from haop.errors import Refused
-from haop.operations import wishes
+from haop.operations import desired_configuration
 from haop.operations.init import write_project
-from haop.project import (
+from haop.project import (  # fmt: skip
     CONFIG,
     ENV,
     Edit,
@@ -22,12 +22,12 @@ from haop.project import (
     loading,
     migration,
     moved,
-    own_folder,
+    pairing,
     placement,
-    relation,
+    project_folder,
     toml_text,
-)  # fmt: skip
-from haop.project.relation import Relation, Stage
+)
+from haop.project.pairing import Pairing, Stage
 
 TOML = """[cluster]
 name = "{name}"
@@ -88,14 +88,17 @@ def test_only_the_keys_of_commands_count_before_they_are_applied(started):
     change(root, "objectives", "write_recovery", "42s")
     project = load(root)
     assert (project.spec.durability, project.spec.objectives.write_recovery_seconds) == ("async", 42)
-    assert wishes.read(project).changes == {"cluster.durability": 'set to "sync"'}
+    assert desired_configuration.read(project).changes == {"cluster.durability": 'set to "sync"'}
 
 
 def test_changes_show_no_secret(started):
     root = started("shop")
     change(root, "postgres.parameters", "app.key", "hidden")
     (root / ENV).write_text(env_file.with_values((root / ENV).read_text(), {"DATABASE_PASSWORD": "second"}))
-    assert wishes.read(load(root)).changes == {"postgres.parameters.app.key": "added", "DATABASE_PASSWORD": "changed"}
+    assert desired_configuration.read(load(root)).changes == {
+        "postgres.parameters.app.key": "added",
+        "DATABASE_PASSWORD": "changed",
+    }
 
 
 def test_cluster_is_found_after_git_clean(started):
@@ -111,7 +114,7 @@ def test_files_of_another_cluster_do_not_lead_to_it(started):
     overwrite(root := started("staging"), files("live", "id-live"))
     assert load(root).spec.name == "staging"
     with pytest.raises(Refused, match="former name staging"):
-        wishes.read(load(root))
+        desired_configuration.read(load(root))
 
 
 def test_new_project_in_the_place_of_a_deleted_one_is_another_cluster(started):
@@ -132,25 +135,25 @@ def test_copy_with_another_name_does_not_act_on_the_original(started, folder):
 @pytest.mark.parametrize("knows_folder", [True, False])
 def test_follower_ignores_the_files_of_its_source(started, knows_folder):
     project, theirs = load(started("second", "[follow]\n")), files("first", "id-first")
-    relation.write(project.records, Relation(stage=Stage.FOLLOWER, peer="first"))
-    (project.records / relation.FOLDER / relation.THEIRS).write_text(json.dumps(theirs))
+    pairing.write(project.records, Pairing(stage=Stage.FOLLOWER, peer="first"))
+    (project.records / pairing.FOLDER / pairing.THEIRS).write_text(json.dumps(theirs))
     if not knows_folder:
-        own_folder.remember(project, None)
+        project_folder.remember(project, None)
     overwrite(project.root, theirs)
-    wanted = wishes.read(load(project.root))
+    wanted = desired_configuration.read(load(project.root))
     assert (wanted.project.spec.name, wanted.project.spec.follows, wanted.changes) == ("second", True, {})
     assert [each.code for each in wanted.kept] == ["folder-overruled"]
 
 
 def test_older_folder_undoes_no_relation_and_no_upgrade(started):
     project = load(started("shop", "[follow]\nport = 5441\n"))
-    relation.write(project.records, Relation(stage=Stage.SOURCE, peer="second"))
+    pairing.write(project.records, Pairing(stage=Stage.SOURCE, peer="second"))
     data_version.remember(project)
     overwrite(project.root, files("shop", "older"))
     change(project.root, "cluster", "postgres", 17)
-    wanted = wishes.read(load(project.root))
+    wanted = desired_configuration.read(load(project.root))
     assert (wanted.project.spec, wanted.changes, len(wanted.kept)) == (project.spec, {}, 3)
-    assert wishes.read(load(project.root), has_data=False).project.spec.postgres == 17
+    assert desired_configuration.read(load(project.root), has_data=False).project.spec.postgres == 17
 
 
 def test_own_edit_neither_applies_nor_drops_an_edit_of_the_user(started):
@@ -175,7 +178,7 @@ def test_records_of_a_backup_are_set_aside(started):
 
 def test_older_copy_does_not_hide_the_move_that_0_3_0_has_recorded(started, folder):
     project = load(started("shop"))
-    own_folder.remember(project, None)
+    project_folder.remember(project, None)
     (project.records / "gathered").unlink()
     copy = shutil.copytree(project.root, folder / "copy", symlinks=True)
     moved.set_departure(project, departure := moved.Departure("/hosts", "db1", "0/1"))

@@ -7,9 +7,10 @@ import pytest
 import yaml
 
 from haop import project
-from haop.adoption import gitignore, image, markers, override, override_text
+from haop.adoption import gitignore, image, override
 from haop.adoption.record import ComposeProject, Override
-from haop.endpoint import guest
+from haop.application import markers, override_text
+from haop.endpoint import adopted_service
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec
 from haop.project import rendering
@@ -77,7 +78,7 @@ def spec(name="shop", *, over_hosts=False, endpoint="", image="postgres:17"):
 
 def rendered(folder="haop", cluster="shop"):
     values = {"service": "db", "project": "app", "mount": "/data", "variables": {}, "on_default": True}
-    values |= {"keys": guest.KEYS, "entries": override_text.entries(spec(cluster))}
+    values |= {"keys": adopted_service.KEYS, "entries": override_text.entries(spec(cluster))}
     frame = {"heading": override_text.heading(folder, "db"), "end": markers.END}
     text = rendering.override({**values, **frame, "folder": folder, "cluster": cluster})
     return override_text.for_cluster(text, spec(cluster), None)
@@ -150,7 +151,7 @@ def test_conversion_keeps_the_edits_of_the_user_in_any_style():
     service = new["services"]["db"]
     service["restart"] = "always"
     service["volumes"].append("./dumps:/dumps")
-    service["environment"] = {**guest.VARIABLES, "HAOP_ADOPTED": "app", "TZ": "UTC"}
+    service["environment"] = {**adopted_service.VARIABLES, "HAOP_ADOPTED": "app", "TZ": "UTC"}
     assert found == new
 
 
@@ -161,7 +162,7 @@ def test_the_lines_change_with_the_allowed_networks_so_that_compose_replaces_the
 
 def test_other_mount_points_keep_the_volume_of_the_scripts():
     text = override_text.with_mounts(override_text.with_mounts(rendered(), ["/a", "/b"]), ["/c"])
-    assert yaml.safe_load(text)["services"]["db"]["volumes"] == [guest.MOUNT, "haop-empty:/c"]
+    assert yaml.safe_load(text)["services"]["db"]["volumes"] == [adopted_service.MOUNT, "haop-empty:/c"]
 
 
 @pytest.mark.parametrize(

@@ -14,11 +14,11 @@ import haop
 from haop.cli import terminal
 from haop.cluster import adopted_volume
 from haop.errors import ConnectionFailed, HaopError
-from haop.follow import ending as follow_ending
+from haop.follow import unpairing
 from haop.guard import actions
-from haop.operations import ending
+from haop.operations import post_restore
 from haop.pooler import feature as pooler
-from haop.project.relation import Stage
+from haop.project.pairing import Stage
 from haop.system import tolerance
 from haop.system.tolerance import tolerated
 
@@ -92,18 +92,18 @@ def test_warning_that_cannot_be_printed_stops_nothing(monkeypatch):
 def test_route_that_was_not_tried_is_named(capsys, monkeypatch):
     broken = Mock(routes=Mock(side_effect=HaopError("no Docker")))
     broken.name = "endpoint"
-    monkeypatch.setattr(ending, "features", lambda: [broken, Mock(routes=lambda _: ["next"])])
-    assert [*ending._routes(Mock())][-1] == "next"
+    monkeypatch.setattr(post_restore, "features", lambda: [broken, Mock(routes=lambda _: ["next"])])
+    assert [*post_restore._routes(Mock())][-1] == "next"
     assert capsys.readouterr().err == "warning: no write was tried through the endpoint: no Docker\n"
 
 
 @pytest.mark.parametrize(("stage", "warnings"), [(Stage.FOLLOWER, 1), (Stage.SOURCE, 0)])
 def test_deleted_follower_says_that_its_source_keeps_wal(stage, warnings, capsys, monkeypatch):
-    monkeypatch.setattr(follow_ending.relation, "read", lambda _: Mock(stage=stage, term=1, peer="one"))
-    monkeypatch.setattr(follow_ending.channel, "ask", Mock(side_effect=ConnectionFailed("refused")))
+    monkeypatch.setattr(unpairing.pairing, "read", lambda _: Mock(stage=stage, term=1, peer="one"))
+    monkeypatch.setattr(unpairing.channel, "ask", Mock(side_effect=ConnectionFailed("refused")))
     for name in ("_forget", "link_of"):
-        monkeypatch.setattr(follow_ending, name, Mock())
-    follow_ending.after_deletion(Mock())
+        monkeypatch.setattr(unpairing, name, Mock())
+    unpairing.after_deletion(Mock())
     assert capsys.readouterr().err.count("warning: one was not reached, and may keep WAL") == warnings
 
 

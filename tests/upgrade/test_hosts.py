@@ -8,7 +8,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import Refused
-from haop.project import load, own_folder
+from haop.project import load, project_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, images
@@ -41,7 +41,7 @@ def test_upgrade_loses_nothing_and_returns(folder):
         as_init_script = 'echo "temp_buffers = 1234" >"$PGDATA/haop-initial.conf"'
         on_node(cluster, support.primary_of(cluster), as_init_script)
         other_operator = Cluster.of(load(shutil.copytree(cluster.project.root, folder / "other")))
-        own_folder.remember(other_operator.project, other_operator.project.root)  # as after `haop join`
+        project_folder.remember(other_operator.project, other_operator.project.root)  # as after `haop join`
 
         with writing(cluster) as ledger:
             done = upgrade(cluster, "--to", "17")

@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from haop.docker.lineage import Lineage
+from haop.docker.base_image import Lineage
 from haop.system.files import shipped
 from haop.upgrade.record import Programs
 from tests import support

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from haop.backup.changes.catalogue import DatabaseCatalogue, Row
 from haop.backup.changes.names import FIRST_USER_OID, Catalogue
+from haop.backup.changes.system_catalogs import DatabaseCatalogue, Row
 
 
 class Record(NamedTuple):

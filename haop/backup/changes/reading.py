@@ -7,9 +7,9 @@ from datetime import datetime
 from itertools import count
 from typing import IO
 
-from haop.backup.changes.catalogue import DatabaseCatalogue
 from haop.backup.changes.effects import Effects, Interpreter, Record
 from haop.backup.changes.names import SHARED, Catalogue, Key, NameList
+from haop.backup.changes.system_catalogs import DatabaseCatalogue
 from haop.backup.choice import WalRun
 from haop.backup.service import BackupService
 from haop.errors import HaopError

@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from haop.backup.changes import names
-from haop.backup.changes.catalogue import precedes
 from haop.backup.changes.model import FEW_ROWS, Query
 from haop.backup.changes.names import SHARED, Catalogue, NameList
+from haop.backup.changes.system_catalogs import precedes
 from haop.backup.choice import WalRun
 from haop.backup.repository import History
 from haop.backup.service import BackupService

@@ -7,10 +7,10 @@ There the transaction's locks and removed files tell the tables.
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
-from haop.backup.changes.catalogue import DatabaseCatalogue, Row
 from haop.backup.changes.effects import Effects
 from haop.backup.changes.model import Kind
 from haop.backup.changes.names import Catalogue
+from haop.backup.changes.system_catalogs import DatabaseCatalogue, Row
 
 UNKNOWN = 0  # in place of an OID
 

@@ -160,7 +160,7 @@ def copy(
       haop copy ../rehearsal --offsite --to-time "2026-01-31 12:00"
       haop copy ../postgres15 --line 7461234567890123456 --postgres 15
     """
-    from haop.backup import copy as operation
+    from haop.backup import staging_cluster as operation
     from haop.backup.request import start_copy
     from haop.cli.output import restore as results
     from haop.operations.init import InitOptions

@@ -129,7 +129,7 @@ def join(
     """
     from haop.cli.output.setup import joined
     from haop.operations.join import join
-    from haop.project import load, own_folder
+    from haop.project import load, project_folder
 
     start = (folder(ctx) / directory).resolve()
     become_owner(start)
@@ -138,7 +138,7 @@ def join(
         return
     if name:
         raise Refused("--take-over takes no --name", hint="in the project's folder: haop join --take-over")
-    own_folder.take_over(project := load(start))
+    project_folder.take_over(project := load(start))
     show(f"{project.root} is the own folder of cluster '{project.spec.name}'")
 
 

@@ -65,7 +65,7 @@ def failover(
       haop drill failover --fault pause --yes --json
       haop drill failover --repeat 20 --yes
     """
-    from haop.drills.catalogue import find
+    from haop.drills.scenarios import find
 
     drill_run.run(ctx, (find(fault),), options)
 
@@ -94,7 +94,7 @@ def run(
       haop drill run switchover
       haop drill run kill standby power-cut --repeat 5 --yes
     """
-    from haop.drills.catalogue import find
+    from haop.drills.scenarios import find
 
     drill_run.run(ctx, tuple(dict.fromkeys(map(find, names))), options)
 
@@ -120,7 +120,7 @@ def restore(ctx: typer.Context, *, options: RunOptions) -> None:
     Examples:
       haop drill restore --yes
     """
-    from haop.drills.catalogue import find
+    from haop.drills.scenarios import find
 
     drill_run.run(ctx, (find("restore"),), options)
 
@@ -147,7 +147,7 @@ def suite(
       haop drill suite --yes
       haop drill suite --full --repeat 5 --seed 7 --yes --json
     """
-    from haop.drills.catalogue import drills
+    from haop.drills.scenarios import drills
 
     chosen = tuple(drill for drill in drills().values() if full or not drill.variant)
     drill_run.run(ctx, chosen, options, all_possible=True)

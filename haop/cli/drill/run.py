@@ -16,7 +16,7 @@ from haop.cli.output import show
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.drills.catalogue.base import Drill
+    from haop.drills.scenarios.base import Drill
     from haop.drills.series import Suite
     from haop.drills.workload import DrillOptions
 

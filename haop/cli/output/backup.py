@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from rich.table import Table
 
-from haop.backup.former import copy_command
+from haop.backup.previous_version import copy_command
 from haop.backup.repository import Backup, Lineage, Repository, local_time
 from haop.cli.output import Part, Result, styled
 

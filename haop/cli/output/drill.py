@@ -9,10 +9,10 @@ from rich.text import Text
 
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.drills import summary
-from haop.drills.catalogue import drills
 from haop.drills.history import AlertRun
 from haop.drills.measure import Result
 from haop.drills.report import Application, Report
+from haop.drills.scenarios import drills
 from haop.drills.series import ENOUGH_FOR_P95, FIGURES, Series, Suite
 from haop.drills.summary import HEADINGS, MEANINGS, AnomalousRow
 from haop.model.text import seconds, shortened, sparkline

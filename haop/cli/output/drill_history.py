@@ -8,9 +8,9 @@ from haop.cli.output import Part, Result, styled, verbatim
 from haop.cli.output import drill as tables
 from haop.cluster import Cluster
 from haop.drills import export, ledger
-from haop.drills.catalogue import drills
 from haop.drills.history import AlertRun, History
 from haop.drills.report import Report
+from haop.drills.scenarios import drills
 from haop.drills.summary import anomalous_rows
 from haop.operations import salvage
 from haop.project import Project

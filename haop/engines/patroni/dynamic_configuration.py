@@ -87,7 +87,7 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
 
 
 def _record_start_of_sync(nodes: PatroniNodes) -> None:
-    """For `haop.agent.keeper`: a node that is away may have commits of earlier timelines, which did not wait."""
+    """For `haop.agent.wal_saver`: a node that is away may have commits of earlier timelines, which did not wait."""
     for primary in nodes.observe().primaries:
         since = {"system": primary.server.system_identifier, "timeline": primary.server.timeline}
         client.write(nodes.voters(), nodes.project.tls, nodes.key("sync-since"), since)

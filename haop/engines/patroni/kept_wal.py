@@ -1,4 +1,4 @@
-"""The WAL that the nodes have kept in their volumes before a rewind or a clone (`haop.agent.keeper`)."""
+"""The WAL that the nodes have kept in their volumes before a rewind or a clone (`haop.agent.wal_saver`)."""
 
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath

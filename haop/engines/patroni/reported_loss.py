@@ -1,10 +1,10 @@
-"""Keeps the nodes' reports of lost commits (`haop.agent.keeper`) right where a command knows more than a node."""
+"""Keeps the nodes' reports of lost commits (`haop.agent.wal_saver`) right where a command knows more than a node."""
 
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from haop.agent.keeper import commits_waited
+from haop.agent.wal_saver import commits_waited
 from haop.engines.patroni import survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError

@@ -6,7 +6,7 @@ from haop.cluster import Cluster
 from haop.follow.application import containers
 from haop.follow.application.findings import printable
 from haop.follow.application.places import KEPT_DAYS
-from haop.project import Project, copied_files, relation
+from haop.project import Project, file_sync_status, pairing
 from haop.project.audit import record
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
@@ -14,11 +14,11 @@ from haop.system.tolerance import tolerated
 
 def acknowledge(project: Project) -> list[str]:
     """Let the follower's next round delete the files that `haop status` names. Returns a line for each mount."""
-    contact = relation.contact(project.records)
+    contact = pairing.contact(project.records)
     report = contact.files(time.time()) if contact and not contact.is_silent else None
     if not (report and report.state.held):
         return []
-    copied_files.acknowledge(project.records, report.state.held)
+    file_sync_status.acknowledge(project.records, report.state.held)
     lost = [f"{each.files} files of {printable(each.place)}" for each in report.state.held]
     record(project, "acknowledge", f"lost: {'; '.join(lost)}")
     if containers.task_of(project):

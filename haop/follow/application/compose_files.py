@@ -2,7 +2,7 @@
 
 import hashlib
 
-from haop.adoption.markers import LINES
+from haop.application.markers import LINES
 
 SUFFIXES = (".yaml", ".yml")
 LARGEST_BYTES = 2**22

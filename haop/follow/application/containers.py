@@ -19,10 +19,10 @@ from haop.follow.application.protocol import LAST, REQUEST, STORE, TASK, Task
 from haop.follow.config import RECORDS, link_of
 from haop.guard.config import image, time_scale
 from haop.model.config.sidecar import LINK
-from haop.project import Project, copied_files, relation
-from haop.project.copied_files import CopiedFiles, Obstacle
+from haop.project import Project, file_sync_status, pairing
+from haop.project.file_sync_status import FileSyncStatus, Obstacle
+from haop.project.pairing import Stage
 from haop.project.record_file import RecordFile
-from haop.project.relation import Stage
 from haop.system import package, state_file
 from haop.system.progress import Progress, Work
 from haop.system.waiting import wait_until
@@ -41,7 +41,7 @@ class _Served:
 
 def task_of(project: Project) -> Task | None:
     """None unless this machine is to receive files."""
-    own, link = relation.read(project.records), link_of(project.spec)
+    own, link = pairing.read(project.records), link_of(project.spec)
     if not (own and own.stage is Stage.FOLLOWER and own.peer_certificate and link and link.peer):
         return None
     if not (chosen := places.copied(project)):
@@ -64,7 +64,7 @@ def task_of(project: Project) -> Task | None:
 
 def note_role(project: Project) -> None:
     """Remember that the application may change the files here: after a hand-over these are no edits of the user."""
-    own = relation.read(project.records)
+    own = pairing.read(project.records)
     if own and own.stage.claims_writes:
         served = _served(project).read()
         if not served or served.term != own.term:
@@ -74,7 +74,7 @@ def note_role(project: Project) -> None:
 def reconcile(cluster: Cluster) -> None:
     """Start, replace or remove the container, as the role and the settings ask."""
     project, docker = cluster.project, cluster.runtime.containers(LINK)
-    name = copied_files.container_name(project.spec.name)
+    name = file_sync_status.container_name(project.spec.name)
     with _locked(project):
         if not (task := task_of(project)):
             file_workers.stop(docker, name)
@@ -85,16 +85,16 @@ def reconcile(cluster: Cluster) -> None:
         if running == version or (running and not docker.has_image(image()["image"])):  # `haop up` builds it
             return
         file_workers.stop(docker, name)
-        state = replace(copied_files.resumed(project.records, task.term), work="")
+        state = replace(file_sync_status.resumed(project.records, task.term), work="")
         if task.served_term is not None and not state.copied_at and (writers := _writers(project, docker, task)):
             problem = f"the application still runs on the follower: {', '.join(writers)}"
-            copied_files.write(project.records, replace(state, obstacle=Obstacle.APPLICATION, problem=problem))
+            file_sync_status.write(project.records, replace(state, obstacle=Obstacle.APPLICATION, problem=problem))
             return
-        copied_files.write(project.records, replace(state, obstacle=None, problem=None))
+        file_sync_status.write(project.records, replace(state, obstacle=None, problem=None))
         try:
             _start(project, docker, task, version)
         except HaopError as error:
-            copied_files.write(project.records, replace(state, obstacle=Obstacle.OTHER, problem=error.message))
+            file_sync_status.write(project.records, replace(state, obstacle=Obstacle.OTHER, problem=error.message))
             raise
 
 
@@ -104,7 +104,7 @@ def set_aside_warning(project: Project) -> str:
     return f"files that only this machine had are in set-aside/ of the volume {volume}; a prune of volumes deletes them"
 
 
-def copy_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> CopiedFiles:
+def copy_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> FileSyncStatus:
     """Wait for a whole round that begins after this call. The last one before a promotion compares checksums, too.
 
     Raises:
@@ -113,15 +113,15 @@ def copy_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> 
     project, word = cluster.project, (LAST if is_last else "") + secrets.token_hex(8)
     if not task_of(project):
         raise Refused("this machine receives no files", hint="on the follower: haop follow --files")
-    name = copied_files.container_name(project.spec.name)
+    name = file_sync_status.container_name(project.spec.name)
     seen: dict[str, int] = {}
 
-    def ended() -> CopiedFiles | None:
-        state = copied_files.read(project.records)
+    def ended() -> FileSyncStatus | None:
+        state = file_sync_status.read(project.records)
         return state if state and (state.answered == word or state.obstacle is Obstacle.APPLICATION) else None
 
     def work() -> Iterator[Work]:
-        if (state := copied_files.read(project.records)) and state.work:
+        if (state := file_sync_status.read(project.records)) and state.work:
             yield Work("files", seen.setdefault(f"{state.work} {state.advanced_at}", len(seen)), state.work)
 
     with progress.step("copy the application's files"):
@@ -151,14 +151,14 @@ def _start(project: Project, docker: Containers, task: Task, version: str) -> No
             file_workers.ensure_volume(docker, place.location, place.labels)
     labels = {_PROJECT: docker.project, "com.docker.compose.volume": _VOLUME, IDENTITY: docker.identity or ""}
     file_workers.ensure_volume(docker, store, labels)
-    link = str(project.records / relation.FOLDER)
+    link = str(project.records / pairing.FOLDER)
     worker = file_workers.Worker(
-        name=copied_files.container_name(project.spec.name),
+        name=file_sync_status.container_name(project.spec.name),
         image=image()["image"],
         argv=("python3", "-PBu", "-m", "haop.follow.application.receiver"),
         capabilities=_CAPABILITIES,
         network="bridge",
-        writable={**mounted, store: STORE, link: f"{RECORDS}/{relation.FOLDER}"},
+        writable={**mounted, store: STORE, link: f"{RECORDS}/{pairing.FOLDER}"},
         required=(chosen.folder, link),  # after a rename or a loss, the copy would go on in a new folder of root's
         environment={"PYTHONPATH": f"{STORE}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **time_scale()},
         version=version,

@@ -17,14 +17,14 @@ from haop.follow.findings import follow_command
 from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.project import CONFIG, Project, relation, running_services
-from haop.project.relation import Relation, Stage
+from haop.project import CONFIG, Project, pairing, running_services
+from haop.project.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated
 
 NOT_COPIED = "files-not-copied"
 
 
-def findings(project: Project, own: Relation) -> Iterator[Finding]:
+def findings(project: Project, own: Pairing) -> Iterator[Finding]:
     """For a cluster with `[follow] files`. Only a command sees them, because they need the application's folder."""
     command = f"{follow_command(own)} --files"
     if own.stage is not Stage.FOLLOWER:
@@ -38,7 +38,7 @@ def findings(project: Project, own: Relation) -> Iterator[Finding]:
         yield from of_follower(project, own)
 
 
-def of_follower(project: Project, own: Relation) -> Iterator[Finding]:
+def of_follower(project: Project, own: Pairing) -> Iterator[Finding]:
     """What the Compose files that have arrived need, and this machine lacks. A failure must not stop a promotion."""
     with tolerated("the application's volumes and images were not examined", HaopError, OSError):
         if not ((record := places.copied(project)) and (found := survey.of(project))) or found.problem:
@@ -55,7 +55,7 @@ def of_follower(project: Project, own: Relation) -> Iterator[Finding]:
             yield Finding(code="follower-lacks-images", severity=Severity.INFO, message=message)
 
 
-def new_volumes(project: Project, own: Relation) -> Iterator[Finding]:
+def new_volumes(project: Project, own: Pairing) -> Iterator[Finding]:
     """For the source's guard, which reads no Compose file: the project's volumes that are used and not copied."""
     report, record = running_services.own(project.records, own.term), places.copied(project)
     if not (report and record and (lines := lines_of(project)) and (link := link_of(project.spec))):
@@ -127,6 +127,6 @@ def _missing_images(project: Project, found: Survey) -> list[str]:
 def their_exclude(project: Project) -> list[str]:
     """The entries of `[follow] exclude` on the other machine."""
     with suppress(ValueError, LookupError, TypeError):
-        table = reading.parse(stored.read(project.records, relation.THEIRS)[CONFIG])[TABLE]
+        table = reading.parse(stored.read(project.records, pairing.THEIRS)[CONFIG])[TABLE]
         return [str(each).rstrip("/") for each in table["exclude"]]
     return []

@@ -10,15 +10,15 @@ from haop.follow.application.places import KEPT_DAYS
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.project.copied_files import CopiedFiles, FilesReport, Obstacle
-from haop.project.relation import Relation, Stage
+from haop.project.file_sync_status import FilesReport, FileSyncStatus, Obstacle
+from haop.project.pairing import Pairing, Stage
 
 OLD_SECONDS = 120  # four rounds
 _LONG_ROUND_SECONDS = 600  # the same limit while a round advances, as after a large upload
 _MOST_NAMES = 5
 
 
-def is_old(state: CopiedFiles, now: float) -> bool:
+def is_old(state: FileSyncStatus, now: float) -> bool:
     """A first copy may take as long as it advances."""
     is_advancing = not state.obstacle and now - state.advanced_at < OLD_SECONDS
     if state.copied_at is None:
@@ -26,7 +26,7 @@ def is_old(state: CopiedFiles, now: float) -> bool:
     return now - state.copied_at > (_LONG_ROUND_SECONDS if is_advancing else OLD_SECONDS)
 
 
-def too_old(own: Relation, report: FilesReport) -> Finding:
+def too_old(own: Pairing, report: FilesReport) -> Finding:
     state, follower = report.state, _follower(own)
     if (age := state.age_seconds(report.at)) is None:
         message = f"{follower} has no complete copy of the application's files"
@@ -37,7 +37,7 @@ def too_old(own: Relation, report: FilesReport) -> Finding:
     return Finding(code="files-old", severity=Severity.WARNING, message=message, hint=_way_out(own, report))
 
 
-def problems(own: Relation, report: FilesReport) -> Iterator[Finding]:
+def problems(own: Pairing, report: FilesReport) -> Iterator[Finding]:
     """The findings that raise an alert, and fail `haop drill follower`."""
     state, follower = report.state, _follower(own)
     if is_old(state, report.at):
@@ -64,7 +64,7 @@ def problems(own: Relation, report: FilesReport) -> Iterator[Finding]:
         )
 
 
-def differences(state: CopiedFiles) -> Iterator[str]:
+def differences(state: FileSyncStatus) -> Iterator[str]:
     """For a promotion: say which files of this machine are not those of the source."""
     if state.edited:
         yield _edited(state, "this machine")
@@ -76,7 +76,7 @@ def differences(state: CopiedFiles) -> Iterator[str]:
         yield _busy([*state.busy], "this machine")
 
 
-def notes(own: Relation, report: FilesReport) -> Iterator[Finding]:
+def notes(own: Pairing, report: FilesReport) -> Iterator[Finding]:
     """Where the follower's files differ from the source's on purpose."""
     state, follower = report.state, _follower(own)
     if state.edited:
@@ -107,17 +107,17 @@ def notes(own: Relation, report: FilesReport) -> Iterator[Finding]:
         yield Finding(code="files-set-aside", severity=Severity.INFO, message=message)
 
 
-def _edited(state: CopiedFiles, machine: str) -> str:
+def _edited(state: FileSyncStatus, machine: str) -> str:
     return f"files that were changed or added on {machine} are kept: {listed(state.edited, state.edited_count)}"
 
 
-def _emptied(state: CopiedFiles, machine: str) -> str | None:
+def _emptied(state: FileSyncStatus, machine: str) -> str | None:
     names = [name for name in state.emptied if name not in {each.place for each in state.held}]
     places = listed(names, len(names))
     return f"{machine} keeps the files of places that are empty or missing on the source: {places}" if places else None
 
 
-def _held(state: CopiedFiles, machine: str) -> str:
+def _held(state: FileSyncStatus, machine: str) -> str:
     """Without numbers: each change of this text sends the alert again."""
     places = ", ".join(printable(each.place) for each in state.held)
     return f"most files of {places} are gone on the source, and {machine} still has them"
@@ -127,7 +127,7 @@ def _busy(paths: Sequence[str], machine: str) -> str:
     return f"{machine} has no exact copy of SQLite files that change too fast: {listed(paths, len(paths))}"
 
 
-def _way_out(own: Relation, report: FilesReport) -> str:
+def _way_out(own: Pairing, report: FilesReport) -> str:
     """The texts name both machines, because an alert is read on neither."""
     follower = _follower(own)
     source = own.peer if own.stage is Stage.FOLLOWER else "the source"
@@ -153,7 +153,7 @@ def _way_out(own: Relation, report: FilesReport) -> str:
     return Hint(f"start the copy on {follower}: haop up; if that does not help: haop follow --files; see: {log}", "up")
 
 
-def _follower(own: Relation) -> str:
+def _follower(own: Pairing) -> str:
     return "this follower" if own.stage is Stage.FOLLOWER else f"the follower {own.peer}"
 
 

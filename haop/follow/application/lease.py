@@ -10,7 +10,7 @@ from typing import Any
 from haop.errors import HaopError, Refused
 from haop.follow.application import places, stopping
 from haop.project import Project, locks
-from haop.project.relation import Stage
+from haop.project.pairing import Stage
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.tolerance import tolerated
 

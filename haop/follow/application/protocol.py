@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from haop.project import copied_files, relation
+from haop.project import file_sync_status, pairing
 
-GUARD_SOCKET = f"{relation.FOLDER}/files"
-REQUEST = f"{relation.FOLDER}/round"  # a command writes a new word into it, to get a round at once
+GUARD_SOCKET = f"{pairing.FOLDER}/files"
+REQUEST = f"{pairing.FOLDER}/round"  # a command writes a new word into it, to get a round at once
 LAST = "last-"  # begins that word if a promotion follows the round
 DAEMON_PORT = 8873  # on the loopback interface of the source's link
 BEAT_SECONDS, SILENT_SECONDS = 5.0, 30.0
@@ -34,21 +34,21 @@ class Inherited:
     term: int
     until: float  # by the other machine's clock
     edited: tuple[str, ...]  # of these it had its own version
-    hidden: Mapping[str, tuple[str, ...]]  # as in `CopiedFiles`
+    hidden: Mapping[str, tuple[str, ...]]  # as in `FileSyncStatus`
     edited_count: int | None = None  # None: 0.4.0 sends only the names that `haop status` shows
 
     @property
     def has_all_edits(self) -> bool:
         if self.edited_count is None:
-            return len(self.edited) < copied_files.SHOWN_EDITS
+            return len(self.edited) < file_sync_status.SHOWN_EDITS
         return len(self.edited) == self.edited_count
 
     @classmethod
     def of(cls, records: Path) -> Self | None:
         """Read this machine's last state as a follower; None if it never was one."""
-        if not (state := copied_files.read(records)):
+        if not (state := file_sync_status.read(records)):
             return None
-        edited, count = copied_files.all_edits(records, state), state.edited_count
+        edited, count = file_sync_status.all_edits(records, state), state.edited_count
         return cls(term=state.term, until=state.source_time, edited=edited, edited_count=count, hidden=state.hidden)
 
 

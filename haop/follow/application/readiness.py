@@ -7,20 +7,21 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from haop.adoption import application, hand_over, override_text, start
+from haop.adoption import application, hand_over, start
 from haop.adoption.record import Override
+from haop.application import override_text
 from haop.cluster import Cluster
 from haop.docker import volumes
 from haop.docker.containers import GUEST, Containers
-from haop.endpoint import guest
+from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
 from haop.follow.application import coverage, findings, logins, reporting, service_images
 from haop.follow.config import link_of
 from haop.follow.findings import follow_command
 from haop.model.hint import only_up
-from haop.project import Project, copied_files, relation, running_services
-from haop.project.copied_files import CopiedFiles, FilesReport
-from haop.project.relation import Relation
+from haop.project import Project, file_sync_status, pairing, running_services
+from haop.project.file_sync_status import FilesReport, FileSyncStatus
+from haop.project.pairing import Pairing
 
 _VERIFIERS = """
 SELECT rolname::text, rolpassword FROM pg_authid
@@ -56,7 +57,7 @@ class Readiness:
 def examine(cluster: Cluster, node: str) -> Readiness | None:
     """None if the cluster belongs to no adopted application."""
     project = cluster.project
-    own, link, lines = relation.read(project.records), link_of(project.spec), hand_over.lines_of(project)
+    own, link, lines = pairing.read(project.records), link_of(project.spec), hand_over.lines_of(project)
     if not (own and link and lines):
         return None
     reporting.ask_source(project)
@@ -77,10 +78,10 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
     )
 
 
-def of_copy(project: Project, own: Relation) -> Iterator[Problem]:
+def of_copy(project: Project, own: Pairing) -> Iterator[Problem]:
     now = time.time()
-    state = copied_files.of_term(project.records, own.term) or CopiedFiles(term=own.term, since=now)
-    report = FilesReport(state=state, container=copied_files.container_name(project.spec.name), at=now)
+    state = file_sync_status.of_term(project.records, own.term) or FileSyncStatus(term=own.term, since=now)
+    report = FilesReport(state=state, container=file_sync_status.container_name(project.spec.name), at=now)
     for finding in [findings.too_old(own, report)] if state.copied_at is None else findings.problems(own, report):
         yield Problem("files", finding.message, finding.hint)
     for finding in coverage.of_follower(project, own):
@@ -99,7 +100,7 @@ def refused_logins(cluster: Cluster, node: str, lines: Override) -> list[logins.
 class Stack:
     """The application's Compose project on the follower."""
 
-    def __init__(self, cluster: str, own: Relation, lines: Override, containers: Containers) -> None:
+    def __init__(self, cluster: str, own: Pairing, lines: Override, containers: Containers) -> None:
         self._cluster, self._own, self._lines, self._containers = cluster, own, lines, containers
 
     def examine(self, verifiers: Mapping[str, str]) -> tuple[list[Problem], bool]:
@@ -174,7 +175,7 @@ class Stack:
     def _external(self, config: Mapping[str, Any]) -> Iterator[Problem]:
         for key, volume in config.get("volumes", {}).items():
             if volume.get("external") and not volumes.exists(self._containers.client, volume["name"]):
-                yield _not_created("volume", volume["name"], is_own=key == guest.VOLUME)
+                yield _not_created("volume", volume["name"], is_own=key == adopted_service.VOLUME)
         for key, network in config.get("networks", {}).items():
             if network.get("external") and not self._containers.have_networks(network["name"]):
                 yield _not_created("network", network["name"], is_own=key == override_text.NETWORK)

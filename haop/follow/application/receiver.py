@@ -21,10 +21,10 @@ from haop.follow.application.store import Store
 from haop.follow.application.update import Update
 from haop.follow.config import RECORDS
 from haop.model.service import Endpoint
-from haop.project import copied_files, relation
-from haop.project.copied_files import HeldDeletion, Obstacle
+from haop.project import file_sync_status, pairing
+from haop.project.file_sync_status import HeldDeletion, Obstacle
+from haop.project.pairing import Stage
 from haop.project.record_file import RecordFile
-from haop.project.relation import Stage
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 
@@ -36,7 +36,7 @@ _LIFE_SECONDS = 600.0  # Docker mounts the places anew at each start, so a repla
 class Receiver:
     def __init__(self, task: Task, records: Path, store: Store) -> None:
         self._task, self._records, self._store = task, records, store
-        self._state = copied_files.resumed(records, task.term)
+        self._state = file_sync_status.resumed(records, task.term)
         self._noted_at = 0.0
 
     def run(self, certificate: str) -> None:
@@ -66,7 +66,7 @@ class Receiver:
         with tolerated("kept files were not removed", OSError):
             self._store.expire(begun)
         result: dict[str, Any] = {"obstacle": None, "problem": None, "copied_at": begun, "source_time": served.at}
-        served = replace(served, acknowledged=(*served.acknowledged, *copied_files.acknowledged(self._records)))
+        served = replace(served, acknowledged=(*served.acknowledged, *file_sync_status.acknowledged(self._records)))
         found, hidden, busy = {}, {}, []
         for place in self._task.places:
             update = Update(self._task, place, self._store, self._note)
@@ -90,11 +90,11 @@ class Receiver:
             edited = [f"{name}/{path}" for name, each in found.items() for path in each.edited]
             edited += [f"{name}/{path}" for name, each in found.items() for path in each.added]
             with tolerated("the names of the edited files were not recorded", OSError):
-                copied_files.record_edits(self._records, self._task.term, edited)
+                file_sync_status.record_edits(self._records, self._task.term, edited)
             result |= {
                 "files": sum(each.files for each in found.values()),
                 "bytes": sum(each.bytes for each in found.values()),
-                "edited": tuple(map(_printable, edited[: copied_files.SHOWN_EDITS])),
+                "edited": tuple(map(_printable, edited[: file_sync_status.SHOWN_EDITS])),
                 "edited_count": len(edited),
                 "emptied": tuple(name for name, each in found.items() if each.is_emptied),
                 "cleared": tuple(name for name, each in found.items() if each.was_cleared),
@@ -128,13 +128,13 @@ class Receiver:
         if self._state.problem != before.problem:
             _LOG.warning("%s", self._state.problem or "the copy is complete again")
         with tolerated("haop status shows the files as older than they are", OSError):
-            copied_files.write(self._records, self._state)
+            file_sync_status.write(self._records, self._state)
         self._noted_at = time.monotonic()
 
 
 def _certificate(records: Path) -> str | None:
     """That of the source; None unless this machine follows."""
-    own = relation.read(records) if relation.stage_of(records) is Stage.FOLLOWER else None
+    own = pairing.read(records) if pairing.stage_of(records) is Stage.FOLLOWER else None
     return own.peer_certificate if own and not own.is_ended else None
 
 

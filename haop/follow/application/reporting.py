@@ -19,14 +19,14 @@ from haop.follow.application.places import Places
 from haop.follow.application.service_images import ServiceImages, services_of
 from haop.follow.config import link_of
 from haop.project import Project, running_services
+from haop.project.pairing import Pairing, Stage
 from haop.project.record_file import converted
-from haop.project.relation import Relation, Stage
 from haop.project.running_services import RunningService, ServicesReport
 
 _ANSWER_SECONDS = 20.0
 
 
-def renew(project: Project, own: Relation, docker: Containers) -> ServicesReport | None:
+def renew(project: Project, own: Pairing, docker: Containers) -> ServicesReport | None:
     """Observe the application, and record any change. Returns the report; None without an application."""
     if not (lines := lines_of(project)):
         return None

@@ -19,7 +19,7 @@ from haop.follow.findings import follow_command
 from haop.follow.remote import Remote
 from haop.model.finding import Finding, Severity
 from haop.project import Project, running_services
-from haop.project.relation import Relation
+from haop.project.pairing import Pairing
 from haop.project.running_services import Image, RunningService
 from haop.system.progress import Progress
 
@@ -112,7 +112,7 @@ def services_of(needed: Iterable[Needed]) -> tuple[str, ...]:
     return tuple(sorted({service for each in needed for service in each.services}))
 
 
-def findings(stale: list[Needed], own: Relation, *, copies_files: bool) -> Iterator[Finding]:
+def findings(stale: list[Needed], own: Pairing, *, copies_files: bool) -> Iterator[Finding]:
     """For the follower. Without the copy of files the operator provides the application, so this is only a note."""
     if stale and copies_files:
         yield Finding(code=STALE, severity=Severity.WARNING, message=summary(stale, own), hint=way_out(stale, own))
@@ -122,11 +122,11 @@ def findings(stale: list[Needed], own: Relation, *, copies_files: bool) -> Itera
         )
 
 
-def summary(stale: Iterable[Needed], own: Relation) -> str:
+def summary(stale: Iterable[Needed], own: Pairing) -> str:
     return f"this follower lacks the image that {own.peer} runs for {', '.join(services_of(stale))}"
 
 
-def way_out(stale: Iterable[Needed], own: Relation) -> str:
+def way_out(stale: Iterable[Needed], own: Pairing) -> str:
     renew = f"on the follower: {follow_command(own)}"
     for each in stale:
         if each.names_other_version:

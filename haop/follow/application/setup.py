@@ -5,9 +5,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.adoption import copy as copies
+from haop.adoption import copied_folder as copies
 from haop.adoption import override, renamed
-from haop.adoption.copy import Copy
+from haop.adoption.copied_folder import Copy
 from haop.adoption.hand_over import lines_of
 from haop.adoption.record import Record
 from haop.cluster import Cluster
@@ -25,7 +25,7 @@ from haop.follow.config import Link, link_of
 from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
-from haop.project import Project, records_of, relation, toml_text
+from haop.project import Project, pairing, records_of, toml_text
 from haop.project.record_file import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
@@ -162,7 +162,7 @@ def copy(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
 
 def renew_images(project: Project, operator: Operator, chosen: Plan | None = None) -> None:
     """Get the images that the source runs; with a plan, also those of its other services. A failure is a warning."""
-    own, lines = relation.read(project.records), lines_of(project)
+    own, lines = pairing.read(project.records), lines_of(project)
     if not (own and lines):
         return
     reporting.ask_source(project)

@@ -11,10 +11,10 @@ from haop.follow.application import survey
 from haop.follow.application.declared import Site
 from haop.follow.application.service_images import Needed
 from haop.model.finding import Finding, Severity
-from haop.project import Project, relation
+from haop.project import Project, pairing
 from haop.project.audit import record as audit
+from haop.project.pairing import Pairing
 from haop.project.record_file import RecordFile
-from haop.project.relation import Relation
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ def record(project: Project, needed: Sequence[Needed], rebuilt: Container[Needed
         _write(project, found)
 
 
-def findings(project: Project, own: Relation, docker: Containers) -> Iterator[Finding]:
+def findings(project: Project, own: Pairing, docker: Containers) -> Iterator[Finding]:
     if stale := _remaining(project, docker):
         names = (name + " (built here from the copied files)" * each.is_rebuilt for name, each in stale.items())
         wanted = ", ".join(sorted({each.wanted for each in stale.values()}))
@@ -88,12 +88,12 @@ def _remaining(project: Project, docker: Containers) -> dict[str, _Service]:
 def _read(project: Project) -> _Stale | None:
     """The record of the promotion that has made this machine the source."""
     found = _file(project).read_if_intact()
-    own = relation.read(project.records) if found else None
+    own = pairing.read(project.records) if found else None
     return found if found and own and found.term == own.term else None
 
 
 def _write(project: Project, services: Mapping[str, _Service]) -> None:
-    own = relation.read(project.records)
+    own = pairing.read(project.records)
     assert own
     _file(project).write(_Stale(own.term, services))
 
@@ -109,4 +109,4 @@ def _fingerprint(project: Project, docker: Containers, service: str, name: str) 
 
 
 def _file(project: Project) -> RecordFile[_Stale]:
-    return RecordFile(project.records / relation.FOLDER / "stale_services.json", _Stale)
+    return RecordFile(project.records / pairing.FOLDER / "stale_services.json", _Stale)

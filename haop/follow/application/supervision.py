@@ -31,8 +31,8 @@ from haop.follow.application.protocol import (
 )
 from haop.guard.config import image
 from haop.model.config.sidecar import LINK
-from haop.project import copied_files, relation
-from haop.project.relation import Stage
+from haop.project import file_sync_status, pairing
+from haop.project.pairing import Stage
 from haop.system.tolerance import tolerated
 
 _PAUSE_SECONDS = 3.0
@@ -42,8 +42,8 @@ _CAPABILITIES = ("DAC_OVERRIDE", "SYS_CHROOT", "SETUID", "SETGID")
 def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set."""
     project, docker = cluster.project, cluster.runtime.containers(LINK)
-    name = copied_files.container_name(project.spec.name)
-    if not relation.exists(project.records):
+    name = file_sync_status.container_name(project.spec.name)
+    if not pairing.exists(project.records):
         until.wait(_PAUSE_SECONDS)
         return
     temporary.remove(docker.client, _daemon_name(cluster))
@@ -83,7 +83,7 @@ def _serve(cluster: Cluster, connection: socket.socket, listener: socket.socket)
 
 def _start_daemon(cluster: Cluster) -> Served:
     project, docker = cluster.project, cluster.runtime.containers(LINK)
-    if relation.stage_of(project.records) not in {Stage.SOURCE, Stage.YIELDED}:
+    if pairing.stage_of(project.records) not in {Stage.SOURCE, Stage.YIELDED}:
         raise Refused("the other machine does not take the writes")
     if not (chosen := places.copied(project)):
         raise Refused("the copy is off on the source")
@@ -107,7 +107,7 @@ def _start_daemon(cluster: Cluster) -> Served:
         group=chosen.group,
         modules=modules,
         inherited=Inherited.of(project.records),
-        acknowledged=copied_files.acknowledged(project.records),
+        acknowledged=file_sync_status.acknowledged(project.records),
     )
 
 
@@ -127,4 +127,4 @@ def _create(cluster: Cluster, docker: Containers, mounted: Sequence[Mounted], fo
 
 
 def _daemon_name(cluster: Cluster) -> str:
-    return f"{copied_files.container_name(cluster.project.spec.name)}-source"
+    return f"{file_sync_status.container_name(cluster.project.spec.name)}-source"

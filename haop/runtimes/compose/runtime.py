@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from haop import features
-from haop.docker import images, keepers, libpq
+from haop.docker import images, libpq, placeholder_containers
 from haop.docker.containers import Containers
 from haop.docker.port_errors import PortNotPublished
 from haop.errors import HaopError
@@ -41,10 +41,10 @@ from haop.model.service import (
     State,
     start_hint,
 )
-from haop.project import Project, applied, own_folder
+from haop.project import Project, applied, project_folder
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
-from haop.runtimes.compose import applied_volume, bundle, parts, preflight, scripts, second_route
+from haop.runtimes.compose import applied_volume, bundle, docker_resources, preflight, scripts, second_route
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
@@ -214,16 +214,16 @@ class ComposeRuntime(Runtime):
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers, and apply their files."""
-        parts.restore_images(self.stack, services, step)
+        docker_resources.restore_images(self.stack, services, step)
         outdated = self.stack.creator.all(services, self._networks.names, step)
-        parts.restore_networks(self.stack, services, self._networks.names)
-        own_folder.claim(self.stack.project)
+        docker_resources.restore_networks(self.stack, services, self._networks.names)
+        project_folder.claim(self.stack.project)
         with tolerated("haop status may not name a part that is removed", HaopError, OSError):
-            parts.note(self.stack.project, self.stack.containers)
+            docker_resources.note(self.stack.project, self.stack.containers)
         return outdated
 
     def missing_parts(self) -> Mapping[str, set[Part]]:
-        return parts.missing(self.stack.project, self.stack.containers, self._networks.names)
+        return docker_resources.missing(self.stack.project, self.stack.containers, self._networks.names)
 
     def origins(self) -> Sequence[Path]:
         return self.stack.creator.origins()
@@ -250,10 +250,10 @@ class ComposeRuntime(Runtime):
         self.stack.creator.remember(name)
 
     def is_kept(self) -> bool:
-        return keepers.exist(self.stack.containers)
+        return placeholder_containers.exist(self.stack.containers)
 
     def stop_keeping(self) -> None:
-        keepers.remove(self.stack.containers)
+        placeholder_containers.remove(self.stack.containers)
 
     def keep_for_start(self) -> None:
         self.stack.creator.keep()
@@ -529,7 +529,7 @@ class ComposeRuntime(Runtime):
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
         self.stop_keeping()  # first: a concurrent `haop status` would create the nodes again
-        parts.forget(self.stack.project)
+        docker_resources.forget(self.stack.project)
         names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network a guest could never start again

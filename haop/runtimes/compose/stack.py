@@ -10,7 +10,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from haop.docker import definitions, images, keepers
+from haop.docker import definitions, images, placeholder_containers
 from haop.docker.compose import Compose, check_version
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import layout
@@ -21,7 +21,7 @@ from haop.project import Project, applied, claims, guard_hold, locks, migration
 from haop.project.audit import record
 from haop.project.placement import HOMES, NotPlaced, Placement
 from haop.runtimes.base import Step
-from haop.runtimes.compose import bundle, home, logs, preflight
+from haop.runtimes.compose import bundle, logs, preflight, state_volume
 from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
@@ -158,7 +158,7 @@ class ContainerCreator:
             raise _without_home(f"this machine and Docker do not have the same {HOMES}")
         if copy := mirror.of(project.records):
             copy.catch_up()  # the volume may be new
-        home.complete_refill(project)
+        state_volume.complete_refill(project)
         locks.COMMAND.follow(project)
         guard_hold.ACTING.follow(project)
         migration.gather(project)
@@ -212,7 +212,7 @@ class ContainerCreator:
             elif self._definition(name).exists():
                 services[name] = json.loads(self._definition(name).read_bytes())
         state_file.replace(self._project.records / _KEPT, json.dumps(services), mode=0o600)
-        keepers.start(self._containers, services, [spec.application.endpoint_volume])
+        placeholder_containers.start(self._containers, services, [spec.application.endpoint_volume])
 
     def restore_kept(self, name: str) -> bool:
         """Create a missing container as it was when the keepers started; returns whether they keep it."""
@@ -223,7 +223,7 @@ class ContainerCreator:
 
     def _kept(self) -> dict[str, dict[str, Any]]:
         path = self._project.records / _KEPT
-        if path.exists() and keepers.exist(self._containers):
+        if path.exists() and placeholder_containers.exist(self._containers):
             return dict(json.loads(path.read_bytes()))
         return {}
 
@@ -278,7 +278,9 @@ class ContainerCreator:
         for name in (name for name, each in self._spec.sidecars.items() if each.is_guard and name in names):
             self._containers.remove(name)  # it depends on the nodes, and has no data
         if existing := [name for name in names if self._containers.inspect(name)]:
-            keepers.remove(self._containers)  # else an observer would restore the container that Compose removes
+            placeholder_containers.remove(
+                self._containers
+            )  # else an observer would restore the container that Compose removes
             self._run("up", "--no-start", *existing, report=report)
         if missing := [name for name in names if name not in existing]:
             self._run("up", "--no-start", "--no-recreate", *missing, report=report)
@@ -325,7 +327,7 @@ class Stack:
         self.project = project
         self.spec = project.spec
         self.identity = identity
-        home.attach_mirror(project)
+        state_volume.attach_mirror(project)
         self.data = PurePosixPath(project.spec.layout.data)
         self._version_check: Future[None] | None = None
 

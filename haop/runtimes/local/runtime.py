@@ -20,7 +20,7 @@ from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
 from haop.postgres import binaries
-from haop.project import CURRENT, STACK, Project, applied, own_folder
+from haop.project import CURRENT, STACK, Project, applied, project_folder
 from haop.project.records import APPLIED
 from haop.runtimes import fence_marker, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
@@ -130,7 +130,7 @@ class LocalRuntime(Runtime):
         self.provide(services)
         applied.publish(self._applied, applied.of_folder(self._project.stack))
         applied.publish_configuration(self._project)
-        own_folder.claim(self._project)
+        project_folder.claim(self._project)
         _ = self._bindir
         return [each.name for each in services.values() if each.kind is Kind.SIDECAR and self._is_outdated(each)]
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from haop.agent import clone, diverged_wal, etcd, keeper, last_primary
+from haop.agent import clone, diverged_wal, etcd, last_primary, wal_saver
 
 CONFIG = {"name": "db1", "postgresql": {"data_dir": "/nonexistent"}}
 WAL = diverged_wal.Diverged(1, 16, 32, may_have_commits=True, segments=())
@@ -16,8 +16,8 @@ WAL = diverged_wal.Diverged(1, 16, 32, may_have_commits=True, segments=())
 def keys(monkeypatch):
     stored = {"leader": "db3", "members/db3": json.dumps({"conn_url": "postgres://10.0.0.3:5433/postgres"})}
     monkeypatch.setattr(etcd.Keys, "of_patroni", lambda _: None)
-    monkeypatch.setattr(keeper, "read", lambda *_: stored)
-    monkeypatch.setattr(keeper, "write", lambda _, name, value: stored.update({name: value}))
+    monkeypatch.setattr(wal_saver, "read", lambda *_: stored)
+    monkeypatch.setattr(wal_saver, "write", lambda _, name, value: stored.update({name: value}))
     monkeypatch.setattr(diverged_wal, "written_segments", lambda _: ["a segment"])
     monkeypatch.setattr(clone, "_RETRY_SECONDS", 0)
     return stored
@@ -35,14 +35,14 @@ def test_it_asks_the_next_leader_if_the_primary_fails(keys, monkeypatch):
         if len(asked) == 1:
             raise subprocess.CalledProcessError(2, "psql")
 
-    monkeypatch.setattr(keeper, "find", find)
+    monkeypatch.setattr(wal_saver, "find", find)
     clone.account_for_old_data(CONFIG, "host=10.0.0.2 port=5432 dbname=postgres")
     assert asked[1] == "dbname=postgres host=10.0.0.3 port=5433"
 
 
 def test_wal_that_cannot_be_kept_is_reported(keys, monkeypatch):
-    monkeypatch.setattr(keeper, "find", lambda *_: WAL)
-    monkeypatch.setattr(keeper, "_fill", bad_disk)
+    monkeypatch.setattr(wal_saver, "find", lambda *_: WAL)
+    monkeypatch.setattr(wal_saver, "_fill", bad_disk)
     clone.account_for_old_data(CONFIG, "")
     assert json.loads(keys["losses/open/db1-1-16-32"])["kept"] is None
 

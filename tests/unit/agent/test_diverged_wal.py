@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from haop.agent import diverged_wal, keeper, last_primary
+from haop.agent import diverged_wal, last_primary, wal_saver
 from haop.agent.diverged_wal import Span, history, outside
 
 SIZE = 64  # of a segment: it is taken from the files
@@ -74,7 +74,7 @@ def test_wal_that_cannot_be_read_may_have_commits(tmp_path, numbers, output, cod
 )
 def test_whether_the_commits_of_timeline_2_waited(mode, since, expected):
     state = {"config": json.dumps({"synchronous_mode": mode}), "initialize": "7"}
-    assert keeper.commits_waited(state | ({"sync-since": json.dumps(since)} if since else {}), 2) is expected
+    assert wal_saver.commits_waited(state | ({"sync-since": json.dumps(since)} if since else {}), 2) is expected
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,8 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.drills import queries
-from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Ledger, Outcome, Restoration
+from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
 from haop.errors import HaopError, Refused
 from haop.postgres import replication

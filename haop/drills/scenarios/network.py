@@ -6,8 +6,8 @@ from typing import ClassVar
 
 from haop.cluster import Cluster
 from haop.drills import queries
-from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
+from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
 
 _STANDBY_CUT_SECONDS = 3.0

@@ -20,7 +20,7 @@ from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 
-from haop.project.copied_files import FilesReport
+from haop.project.file_sync_status import FilesReport
 from haop.project.record_file import Damaged, RecordFile
 from haop.project.running_services import ServicesReport
 from haop.system import mirror, state_file
@@ -79,7 +79,7 @@ class Divergence:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Relation:
+class Pairing:
     """The lasting record."""
 
     stage: Stage
@@ -162,7 +162,7 @@ class Contact:
         return report.state.age_seconds(report.at) if report else None
 
 
-def read(records: Path) -> Relation | None:
+def read(records: Path) -> Pairing | None:
     """The relation; None if there is none.
 
     Raises:
@@ -194,12 +194,12 @@ def follower_of(records: Path) -> str | None:
     return found.peer if found and found.stage is Stage.SOURCE and not found.is_ended else None
 
 
-def write(records: Path, relation: Relation) -> None:
+def write(records: Path, relation: Pairing) -> None:
     state_file.make_folder(records / FOLDER, mode=0o700)
     update(records, lambda _: relation, absent=relation)
 
 
-def update(records: Path, change: Callable[[Relation], Relation], *, absent: Relation | None = None) -> Relation:
+def update(records: Path, change: Callable[[Pairing], Pairing], *, absent: Pairing | None = None) -> Pairing:
     """Change the record, durably and in one step: commands, the guard and the link all do. Returns the result.
 
     Raises:
@@ -244,6 +244,6 @@ def write_contact(records: Path, known: Contact | None) -> None:
         (records / FOLDER / _CONTACT).unlink(missing_ok=True)
 
 
-def _file(records: Path) -> RecordFile[Relation]:
+def _file(records: Path) -> RecordFile[Pairing]:
     hint = "make sure that only one machine takes writes; delete the file; on the follower: haop follow ssh://..."
-    return RecordFile(records / FOLDER / "relation.json", Relation, hint)
+    return RecordFile(records / FOLDER / "relation.json", Pairing, hint)

@@ -5,8 +5,8 @@ from contextlib import suppress
 
 from haop.cluster import Cluster
 from haop.drills import queries, workload
-from haop.drills.catalogue.base import Drill
 from haop.drills.ledger import Source
+from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.running import Running

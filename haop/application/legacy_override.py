@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 
-from haop.endpoint import guest
+from haop.endpoint import adopted_service
 from haop.model import named_folder
 
 _EXTENDS = re.compile(r"(?m)^( +)extends:.*?(\r?\n)(?:\1[ }].*\n)*")
@@ -19,7 +19,7 @@ def converted(text: str, entries: Mapping[str, Sequence[str]]) -> str:
     if not (found and named_folder.folder_in(found[0])):  # any other `extends` is the user's
         return text
     indent, newline = found.groups()
-    keys = {named_folder.KEY: named_folder.folder_in(text), **guest.KEYS}
+    keys = {named_folder.KEY: named_folder.folder_in(text), **adopted_service.KEYS}
     own = {*re.findall(rf"(?m)^{indent}(\w+):", text)}  # they took precedence
     added = "".join(f"{indent}{key}: {json.dumps(value)}{newline}" for key, value in keys.items() if key not in own)
     text = text[: found.start()] + added.replace("$", "$$") + text[found.end() :]

@@ -4,9 +4,9 @@ import json
 import re
 from collections.abc import Sequence
 
-from haop.adoption import former_lines
-from haop.adoption.markers import BEGIN
-from haop.endpoint import guest
+from haop.application import legacy_override
+from haop.application.markers import BEGIN
+from haop.endpoint import adopted_service
 from haop.endpoint.config import settings_checksum
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec
@@ -22,7 +22,7 @@ _VOLUMES = re.compile(r'"haop-empty:[^"]*"(?:, "haop-empty:[^"]*")*(?=[],])')
 _NETWORKS = re.compile(rf"(?<=networks: \[).*{NETWORK}")
 _NETWORKS_KEY = re.compile(rf"(?m)^( *)(?:{_UNUSED})?(?=networks:)")
 _DISABLED_BY_0_3 = re.compile(rf"(?m)^( *)# (?=(?:networks:(?: \[.*{NETWORK}\])?|{NETWORK}: .*)\r?$)")
-_FILES_VOLUME = re.compile(rf"(?m)^ +{guest.VOLUME}:[\s{{]+name: ([\w.-]+)")
+_FILES_VOLUME = re.compile(rf"(?m)^ +{adopted_service.VOLUME}:[\s{{]+name: ([\w.-]+)")
 _EMPTY_VOLUME = re.compile(r"(?m)^( +)haop-empty:(?: .*?)?(\r?\n)")
 _FOLDER = re.compile(rf"(?m)^( +){named_folder.KEY}:.*?(\r?\n)")
 _OWN_IMAGE = re.compile(r"(?m)^ +(image|pull_policy|build):")  # the user has added it to the lines
@@ -72,9 +72,9 @@ def with_networks(text: str, *, on_default: bool) -> str:
 def entries(spec: ClusterSpec) -> dict[str, list[str]]:
     """What each such service has in its volumes, labels and environment, as YAML."""
     return {
-        "volumes": [json.dumps(guest.MOUNT)],
+        "volumes": [json.dumps(adopted_service.MOUNT)],
         "labels": [f"{name}: {json.dumps(value)}" for name, value in _labels(spec).items()],
-        "environment": [f"{name}: {value}" for name, value in guest.VARIABLES.items()],
+        "environment": [f"{name}: {value}" for name, value in adopted_service.VARIABLES.items()],
     }
 
 
@@ -83,7 +83,7 @@ def for_cluster(text: str, spec: ClusterSpec, image: str | None) -> str:
 
     Over hosts the networks stay in the text, unused, for a move back.
     """
-    text = former_lines.converted(_DISABLED_BY_0_3.sub(r"\1", text), entries(spec))
+    text = legacy_override.converted(_DISABLED_BY_0_3.sub(r"\1", text), entries(spec))
     if spec.hosts:
         text = _NETWORKS_KEY.sub(rf"\1{_UNUSED}", text)
     else:
@@ -99,13 +99,13 @@ def is_for_hosts(text: str) -> bool:
 
 
 def _labels(spec: ClusterSpec) -> dict[str, str]:
-    return guest.labels(spec.name, settings_checksum(spec))
+    return adopted_service.labels(spec.name, settings_checksum(spec))
 
 
 def _with_files_volume(text: str, name: str) -> str:
     if _FILES_VOLUME.search(text):
         return _with_value(text, _FILES_VOLUME, name)
-    return _EMPTY_VOLUME.sub(rf"\g<0>\1{guest.VOLUME}: {{ name: {name}, external: true }}\2", text)
+    return _EMPTY_VOLUME.sub(rf"\g<0>\1{adopted_service.VOLUME}: {{ name: {name}, external: true }}\2", text)
 
 
 def _with_image(text: str, image: str | None) -> str:

@@ -3,7 +3,7 @@
 import threading
 
 from haop.project import Project
-from haop.runtimes.compose import home
+from haop.runtimes.compose import state_volume
 from haop.system import mirror
 
 _CHECK_SECONDS, _CHECKS_FOR_A_COPY = 1.0, 5
@@ -12,7 +12,7 @@ _CHECK_SECONDS, _CHECKS_FOR_A_COPY = 1.0, 5
 def keep_until(project: Project, until: threading.Event, *, is_service: bool) -> None:
     """A service exits when the home is lost, and `guard.sh` refills it: its mount of all homes may be gone, too."""
     while not until.is_set():
-        home.complete_refill(project)
+        state_volume.complete_refill(project)
         if copy := mirror.of(project.records):
             copy.catch_up()
             copy.prune()
@@ -21,4 +21,4 @@ def keep_until(project: Project, until: threading.Event, *, is_service: bool) ->
             continue
         for _ in range(_CHECKS_FOR_A_COPY):
             if not until.wait(_CHECK_SECONDS) and project.is_home_lost:
-                home.refill(project)
+                state_volume.refill(project)

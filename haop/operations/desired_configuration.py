@@ -16,7 +16,7 @@ from haop.model.authentication import ADMIN_KEY
 from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.project import CONFIG, ENV, Edit, Project, data_version, differences, identity, loading, relation
+from haop.project import CONFIG, ENV, Edit, Project, data_version, differences, identity, loading, pairing
 from haop.project.names import ID_KEY
 
 _REWRITE = "for the applied version, move {} away and run haop join"
@@ -24,7 +24,7 @@ _ONLY_UNDO = Hint("only haop adopt --undo ends the adoption", "adopt")
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class DesiredConfiguration:
     project: Project  # with the folder's configuration, and the facts that it contradicts
     changes: Mapping[str, str]  # what applying it would change, by key
     kept: tuple[Finding, ...] = ()
@@ -59,7 +59,7 @@ def needs_sql(applied: Project, wanted: Project) -> bool:
     return of(applied) != of(wanted)
 
 
-def read(opened: Project, *, has_data: bool = True) -> Wishes:
+def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
     """Compare the folder with a project that `load` has opened. Writes nothing.
 
     Args:
@@ -70,10 +70,10 @@ def read(opened: Project, *, has_data: bool = True) -> Wishes:
         Refused: the folder's files cannot be used.
     """
     if not opened.is_applied:
-        return Wishes(opened, {})
+        return DesiredConfiguration(opened, {})
     if identity.is_peer(opened.records, identity.id_in(opened.root)):
         message = f"{CONFIG} and {ENV} are those of the other machine; this cluster keeps its own"
-        return Wishes(opened, {}, (_finding(message, _REWRITE.format("both")),))
+        return DesiredConfiguration(opened, {}, (_finding(message, _REWRITE.format("both")),))
     facts = [*_service(opened)]  # first: other keys are not valid without it
     written = loading.load_folder(opened.root, *(fact.edit for fact in facts))
     _require_same_runtime(opened, written)
@@ -83,7 +83,7 @@ def read(opened: Project, *, has_data: bool = True) -> Wishes:
     project = replace(loading.edited(written, *(fact.edit for fact in facts)), edits=())  # the folder stays the user's
     project.secrets(exposed=True)
     kept = tuple(_finding(fact.message, fact.hint) for fact in facts)
-    return Wishes(project, differences.unapplied(opened, project), kept)
+    return DesiredConfiguration(project, differences.unapplied(opened, project), kept)
 
 
 def problem(opened: Project) -> Refused | None:
@@ -157,7 +157,7 @@ def _identity(opened: Project, written: Project) -> Iterator[_Fact]:
 
 
 def _relation(opened: Project, written: Project) -> Iterator[_Fact]:
-    is_related = relation.exists(opened.records)
+    is_related = pairing.exists(opened.records)
     if is_related and opened.spec.has_link and not written.spec.has_link:
         message = f"{CONFIG} has no [follow], but the cluster keeps its relation to the other machine"
         yield _Fact(

@@ -7,8 +7,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import application, image, override, override_text, renamed
+from haop.adoption import application, image, override, renamed
 from haop.adoption.record import Override, Record
+from haop.application import override_text
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.project import STATE

@@ -36,7 +36,7 @@ class HeldDeletion:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CopiedFiles:
+class FileSyncStatus:
     """Times are seconds since 1970, by the follower's clock. Paths begin with the name of their place."""
 
     term: int  # of the relation; the state of an earlier term says nothing of today's files
@@ -70,7 +70,7 @@ class CopiedFiles:
 class FilesReport:
     """What the follower's link says of the copy."""
 
-    state: CopiedFiles
+    state: FileSyncStatus
     container: str
     at: float  # by the follower's clock, like the times of the state
 
@@ -91,23 +91,23 @@ def container_name(cluster: str) -> str:
     return f"{cluster}-files"
 
 
-def read(records: Path) -> CopiedFiles | None:
+def read(records: Path) -> FileSyncStatus | None:
     """None if none was written that can be read."""
-    return RecordFile(records / _STATE, CopiedFiles).read_if_intact()
+    return RecordFile(records / _STATE, FileSyncStatus).read_if_intact()
 
 
-def of_term(records: Path, term: int) -> CopiedFiles | None:
+def of_term(records: Path, term: int) -> FileSyncStatus | None:
     """None also if the state is of another term."""
     state = read(records)
     return state if state and state.term == term else None
 
 
-def resumed(records: Path, term: int) -> CopiedFiles:
+def resumed(records: Path, term: int) -> FileSyncStatus:
     """The state of that term, or a new one."""
-    return of_term(records, term) or CopiedFiles(term=term, since=time.time())
+    return of_term(records, term) or FileSyncStatus(term=term, since=time.time())
 
 
-def write(records: Path, state: CopiedFiles) -> None:
+def write(records: Path, state: FileSyncStatus) -> None:
     state_file.replace(records / _STATE, json.dumps(asdict(state)))
 
 
@@ -118,7 +118,7 @@ def record_edits(records: Path, term: int, paths: Sequence[str]) -> None:
         state_file.replace(records / _EDITS, json.dumps(asdict(edits)))
 
 
-def all_edits(records: Path, state: CopiedFiles) -> tuple[str, ...]:
+def all_edits(records: Path, state: FileSyncStatus) -> tuple[str, ...]:
     """The edited files of that state, as far as they are known: compare their number with `edited_count`."""
     edits = RecordFile(records / _EDITS, _Edits).read_if_intact()
     return edits.paths if edits and edits.term == state.term else state.edited

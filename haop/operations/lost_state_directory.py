@@ -15,9 +15,9 @@ def refill(root: Path) -> None:
     if records.linked_home(root / STATE) and identity.records_of(root) == root / STATE:
         with suppress(BadConfiguration):  # the command reports it
             if (project := loading.load(root)).is_home_lost:
-                from haop.runtimes.compose import home  # noqa: PLC0415 - imports Docker's library, which is slow
+                from haop.runtimes.compose import state_volume  # noqa: PLC0415 - imports Docker's library, which is slow
 
-                home.refill(project)
+                state_volume.refill(project)
 
 
 def findings(project: Project) -> Iterator[Finding]:

@@ -15,9 +15,9 @@ from haop.model.config.sidecar import LINK
 from haop.model.settings import FOLLOWER
 from haop.operations import up
 from haop.postgres import replication
-from haop.project import CONFIG, Edit, Project, config_file, relation, toml_text
+from haop.project import CONFIG, Edit, Project, config_file, pairing, toml_text
 from haop.project.audit import audited
-from haop.project.relation import Relation, Report, Stage
+from haop.project.pairing import Pairing, Report, Stage
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -25,7 +25,7 @@ _LOG = logging.getLogger(__name__)
 _WITHOUT_TABLE = Edit(CONFIG, partial(toml_text.without_table, table=TABLE))
 
 
-def question(own: Relation) -> str:
+def question(own: Pairing) -> str:
     """Raises `Refused` in the middle of a hand-over."""
     if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
         raise Refused("a hand-over is not complete", hint="complete it, or take the writes back: haop promote")
@@ -39,11 +39,11 @@ def end(cluster: Cluster, progress: Progress) -> bool:
     """Returns whether the other machine has learnt of it. A source loses its port and its slot."""
     project = cluster.project
     with audited(project, "follow --stop") as outcome:
-        own = relation.update(project.records, lambda each: replace(each, is_ended=True))
+        own = pairing.update(project.records, lambda each: replace(each, is_ended=True))
         outcome.detail = own.peer
         with progress.step(f"tell {own.peer}"):
             is_told = not own.peer_certificate or _tell(project, own) or _has_asked(project)
-        relation.update(project.records, lambda each: replace(each, peer_certificate=""))
+        pairing.update(project.records, lambda each: replace(each, peer_certificate=""))
         containers.reconcile(cluster)
         if own.stage is Stage.SOURCE:
             up.up(cluster, progress, declarations=False)
@@ -65,7 +65,7 @@ def remove(cluster: Cluster) -> Cluster:
 
 def after_deletion(project: Project) -> None:
     """The source must not keep WAL for a follower that is gone, and a follower must not take its source for lost."""
-    if own := relation.read(project.records):
+    if own := pairing.read(project.records):
         is_told = _tell(project, own)
         if not is_told and own.stage is Stage.FOLLOWER and own.peer_certificate:
             _LOG.warning("%s was not reached, and may keep WAL for this follower; there: haop follow --stop", own.peer)
@@ -75,10 +75,10 @@ def after_deletion(project: Project) -> None:
 def _forget(project: Project) -> None:
     config_file.save_edits(replace(project, edits=(_WITHOUT_TABLE,)))
     places.record(project.records).write(None)
-    relation.forget(project.records)
+    pairing.forget(project.records)
 
 
-def _tell(project: Project, own: Relation) -> bool:
+def _tell(project: Project, own: Pairing) -> bool:
     link, report = link_of(project.spec), Report(stage=own.stage, term=own.term, is_ended=True)
     with suppress(HaopError):  # the callers report it; a source may not know its follower's address
         channel.ask(
@@ -92,7 +92,7 @@ def _has_asked(project: Project) -> bool:
     """A machine behind NAT learns it at its next exchange."""
     with suppress(DeadlineExceeded):
         return wait_until(
-            lambda: not ((own := relation.read(project.records)) and own.peer_certificate),
+            lambda: not ((own := pairing.read(project.records)) and own.peer_certificate),
             deadline=3 * INTERVAL_SECONDS,
             pause=0.1,
             waiting_for="the other machine",

@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
-from haop.adoption import image, override, override_text
+from haop.adoption import image, override
 from haop.adoption.record import Override
+from haop.application import override_text
 from haop.cluster import Cluster
 from haop.endpoint import running
 from haop.operations import render

@@ -1,7 +1,7 @@
 """The catalogue of drills, grouped by what they break. Begin with `Drill` in `base.py`."""
 
-from haop.drills.catalogue import hosts, network, planned, processes, restore
-from haop.drills.catalogue.base import Drill
+from haop.drills.scenarios import hosts, network, planned, processes, restore
+from haop.drills.scenarios.base import Drill
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from haop.model.config.table import nearest

@@ -1,0 +1,1 @@
+"""The Compose project of the user's application."""
