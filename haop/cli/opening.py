@@ -13,6 +13,7 @@ from haop.errors import ConnectionFailed, HaopError, Refused, SettingsRejected
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
+    from haop.operations.desired_configuration import DesiredConfiguration
     from haop.project import Project
 
 _ON_A_FOLLOWER = {
