@@ -22,7 +22,7 @@ import psutil
 from haop.errors import HaopError
 from haop.model.service import ENDED, Exit
 from haop.runtimes import work
-from haop.system import pidfd, pids, private_files
+from haop.system import pidfd, pids, private_files, state_file
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.pids import HAS_PROC, alive, identity, paused
 from haop.system.privileges import RunAs
@@ -41,10 +41,7 @@ def remember(record: Path, pid: int) -> None:
     if (known := identity(pid)) is None:
         record.unlink(missing_ok=True)
         return
-    record.parent.mkdir(exist_ok=True)
-    temporary = record.with_suffix(".new")  # a guard reads it at any moment
-    temporary.write_text(json.dumps({"pid": pid, "identity": known}), encoding="utf-8")
-    temporary.replace(record)
+    state_file.replace(record, json.dumps({"pid": pid, "identity": known}), durable=False)
 
 
 def recorded(record: Path, owner: RunAs) -> psutil.Process | None:

@@ -1,0 +1,1 @@
+"""Stored state: declarations, writers, the state directory and its mirror."""
