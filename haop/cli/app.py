@@ -12,7 +12,7 @@ from typing import Annotated, Any, cast
 import typer
 
 from haop import __version__
-from haop.cli import habits, json_output, lazy_methods, opening, screen, terminal, values
+from haop.cli import habits, json_output, opening, screen, terminal, values
 from haop.cli.help import HabitGroup
 from haop.docker import clients
 from haop.errors import HaopError
@@ -191,7 +191,6 @@ def root(
 def main() -> None:
     """The entry point of the command `haop`."""
     atexit.register(gc.freeze)  # or the collection at exit would scan all modules
-    lazy_methods.install()
     screen.wrap_standard_error()
     terminal.escape_unencodable()
     terminal.show_warnings()

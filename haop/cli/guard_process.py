@@ -8,7 +8,6 @@ import logging
 import signal
 import sys
 import threading
-import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -75,12 +74,6 @@ def _await_turn(found: project.Project, stop: threading.Event) -> bool:
     return True
 
 
-def _omit_charset_detection() -> None:
-    """Docker answers in UTF-8, which requests assumes without these optional libraries. Each takes 2 MiB."""
-    sys.modules.update(chardet=None, charset_normalizer=None)  # type: ignore[call-overload] # None fails the import
-    warnings.filterwarnings("ignore", "Unable to find acceptable character detection")
-
-
 def main(folder: Path) -> None:
     terminal.clear_libpq_environment()
     try:
@@ -98,5 +91,4 @@ def main(folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    _omit_charset_detection()
     main(Path(sys.argv[1]))

@@ -58,19 +58,6 @@ def test_check_of_another_image_is_replaced(image, has_check):
     assert bool(members._health_check(replace(spec, compose=replace(spec.compose, image=image)))) is has_check
 
 
-def test_guard_reads_answers_without_charset_detection():
-    program = """
-import io, sys
-from haop.cli import guard_process
-guard_process._omit_charset_detection()
-import requests
-answer = requests.Response()
-answer.raw = io.BytesIO("año".encode())
-print(answer.text == "año", [name for name in sys.modules if name.startswith(("chardet.", "charset_normalizer."))])
-"""
-    assert subprocess.check_output([sys.executable, "-c", program], text=True, stderr=subprocess.STDOUT) == "True []\n"
-
-
 @pytest.mark.parametrize(
     ("leader_key", "change", "calls"),
     [

@@ -13,37 +13,6 @@ from haop.project.template_cache import TemplateCache
 from haop.system import package
 from haop.system.programs import run
 
-DATACLASSES = """
-import dataclasses, sys
-from haop.cli import lazy_methods
-
-lazy_methods.install()
-compiled = []
-sys.addaudithook(lambda event, arguments: event == "compile" and compiled.append(event))
-
-@dataclasses.dataclass(frozen=True, slots=True, order=True)
-class Login:
-    "With a secret."
-    user: str
-    password: str = dataclasses.field(default="secret", repr=False)
-
-class Admin(Login):
-    pass
-
-print(len(compiled))
-print(Admin("a"), dataclasses.replace(Login("a"), user="b"), Login("a") < Login("b"), len({Login("a"), Login("a")}))
-try:
-    Login("a").user = "b"
-except dataclasses.FrozenInstanceError:
-    print(vars(Login)["__setattr__"].__qualname__)
-"""
-
-
-def test_dataclass_compiles_its_methods_at_their_first_use() -> None:
-    compilations, *lines = run((sys.executable, "-P", "-c", DATACLASSES)).stdout.splitlines()
-    assert int(compilations) <= 1, "Python 3.13 compiles all at once"
-    assert lines == ["Admin(user='a') Login(user='b') True 1", "Login.__setattr__"]
-
 
 def test_modules_for_the_status_of_an_adopted_cluster_need_no_templates_or_keys() -> None:
     script = "import sys, haop.adoption.findings, haop.backup.commands; print(*sys.modules)"
