@@ -50,7 +50,7 @@ _MODULES = {
     "logs events": "commands.logs",
     "psql dsn": "commands.connect",
     "restore copy restore-point": "commands.restore",
-    "demo": "commands.demo",
+    "demo": "demo",
     "explain report": "commands.support",
     "upgrade": "commands.upgrade",
     "backup": "commands.backup",

@@ -1,4 +1,4 @@
-"""demo: a complete failover in a temporary folder."""
+"""`haop demo`: a complete failover in a temporary folder. It runs other commands, so it stands above their packages."""
 
 import os
 import shlex
