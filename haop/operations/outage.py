@@ -16,7 +16,7 @@ from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import blockage
-from haop.operations import desired_configuration
+from haop.operations import desired_configuration, up_steps
 from haop.project import unfinished
 from haop.system.progress import Progress
 
@@ -42,12 +42,10 @@ class Outage:
 
     def start(self) -> None:
         """Start the database. Raises `HaopError` if that fails, or is not safe."""
-        from haop.operations.up import up  # noqa: PLC0415 - it imports this module
-
         cluster = self.cluster
         if not all(work.allows("up", changing=True) for work in unfinished.find(cluster.project)):
             raise HaopError("the command's work is unfinished")
-        up(cluster, self.progress, declarations=False)
+        up_steps.run_unattended(cluster, self.progress)
 
     def result(self) -> str:
         """The last line after a start."""

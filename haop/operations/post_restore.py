@@ -13,7 +13,8 @@ from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
 from haop.model.hint import Hint, commands_of
-from haop.operations import declared, restart, status
+from haop.operations import declared, status
+from haop.operations.sidecar_restart import restart_sidecars
 from haop.project import replacement
 from haop.project.replacement import Failure, Replacement, Task
 from haop.system.progress import NO_PROGRESS, Progress
@@ -82,7 +83,7 @@ def _refused_writes(cluster: Cluster, progress: Progress) -> list[Finding]:
         failed = [*routes.failures(cluster, _routes(cluster))]
     if unfit := [each.node for each in failed if each.node and _may_be_unfit(cluster, each.node)]:
         with tolerated(f"{', '.join(unfit)} could not be restarted"):
-            restart.sidecars(cluster, unfit, progress)
+            restart_sidecars(cluster, unfit, progress)
         return [*routes.failures(cluster, _routes(cluster))]
     return failed
 

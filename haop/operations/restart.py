@@ -1,22 +1,16 @@
 """`haop restart`: in place, or one node after the other with a switchover."""
 
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from functools import partial
+from contextlib import contextmanager
 
-from haop.cluster import Cluster, routes
-from haop.cluster.feature import features, planned_stop, prepare_switchover
-from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
+from haop.cluster import Cluster
+from haop.cluster.feature import planned_stop, prepare_switchover
+from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import Kind, State
-from haop.model.settings import ARCHIVE
 from haop.operations import images, outage, sizing, status
 from haop.operations.apply import apply
-from haop.project import claims
 from haop.project.audit import audited
 from haop.system.progress import Progress
-from haop.system.waiting import wait_until
-
-_STREAMING_SECONDS = 60.0
 
 
 def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
@@ -115,48 +109,3 @@ def _refusal_only_at_first(cluster: Cluster) -> Iterator[None]:
             message = f"only {', '.join(restarted)} restarted: {error.message}"
             raise HaopError(message, hint="remove the cause, then repeat the command") from error
         raise
-
-
-def sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
-    """Recreate and start these sidecars, one after the other: the engine may need a majority of them."""
-    services, engine = cluster.services(), cluster.engine
-
-    def problems() -> set[str]:
-        return {finding.message for finding in engine.findings(engine.observe())}
-
-    def works(name: str) -> bool:
-        if problems() <= before:
-            return True
-        if cluster.runtime.state(name).state is State.STOPPED:
-            raise HaopError(f"{name} has ended after its restart", hint=f"haop logs --node {name}")
-        return False
-
-    images.before_stop(cluster, names, progress)
-    before = problems()
-    with audited(cluster.project, "restart") as outcome:
-        outcome.detail = ", ".join(names)
-        for name in names:
-            with progress.step(f"restart {name}"), claims.claim(cluster.project, [name]):
-                cluster.runtime.stop(name)
-                cluster.runtime.create({name: services[name]}, progress.step)
-                cluster.runtime.start(services[name])
-                wait_until(partial(works, name), deadline=60, pause=0.2, waiting_for=f"{name} to work again")
-        _await_service(cluster, names)
-        engine.await_streaming(frozenset(), _STREAMING_SECONDS)  # commits may wait for one of them
-
-
-def _await_service(cluster: Cluster, names: Sequence[str]) -> None:
-    """An archive, a pooler or an endpoint needs a moment to find the primary. If it does not, the status says why."""
-
-    def is_archiving() -> bool:
-        observed = cluster.engine.observe()
-        sender = observed.sender(ARCHIVE)
-        return not observed.primary or (sender is not None and sender.state == "streaming")
-
-    if any(each.zero_loss for name, each in cluster.project.spec.sidecars.items() if name in names):
-        with suppress(DeadlineExceeded):
-            wait_until(is_archiving, deadline=_STREAMING_SECONDS, pause=0.2, waiting_for="the archive")
-    for feature in features():
-        feature.after_restart(cluster, names)
-    own = [each for feature in features() for each in feature.routes(cluster) if each.failure.node in names]
-    _ = [*routes.failures(cluster, own)]
