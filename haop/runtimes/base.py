@@ -33,7 +33,7 @@ class Runtime(Protocol):
 
     @property
     def tls(self) -> bool:
-        """Whether its servers support TLS."""
+        """Whether the runtime's PostgreSQL servers support TLS."""
 
     @property
     def remark(self) -> str | None:
@@ -44,7 +44,7 @@ class Runtime(Protocol):
         """The addresses of clients and peers, as `pg_hba.conf` writes them."""
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
-        """The address of a node for haop's host, or for its peers."""
+        """Return the address of a node for haop's host, or for its peers."""
 
     def begin_check(self) -> None:
         """Start the slow queries of `check` and `create` in the background. Changes nothing, and never raises."""
@@ -70,13 +70,13 @@ class Runtime(Protocol):
         """Give running nodes the secrets that `provide` has written since their start."""
 
     def orphans(self) -> Sequence[str]:
-        """Orphans: services, or their data, that `haop.toml` no longer names."""
+        """Return the services that `haop.toml` no longer names, but that still exist or have data."""
 
     def remove(self, name: str) -> None:
         """Stop an orphan, and delete it with its data."""
 
     def state(self, name: str) -> ServiceState:
-        """The state of a service, without a connection to its server."""
+        """Return the state of a service, without a connection to its server."""
 
     def start(self, service: Service) -> None:
         """Start a service, unless it is running; returns at once."""
@@ -87,7 +87,7 @@ class Runtime(Protocol):
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
     ) -> Iterator[LogLine]:
-        """Log entries, ordered by time; read only as far as needed.
+        """Yield the log entries of services in order of time, reading only as far as needed.
 
         Args:
             names: the nodes; only one with `newest_first`.
@@ -112,10 +112,10 @@ class Runtime(Protocol):
         """
 
     def frozen(self, name: str) -> bool:
-        """Whether all processes of a node are frozen, according to the kernel; False if unknown. Cheap to call."""
+        """Return whether the kernel has frozen all processes of a node; False if unknown. Cheap to call."""
 
     def still_runs(self, name: str) -> bool:
-        """Whether the kernel has the process that `state` found last; False if unknown. Cheap to call."""
+        """Return whether the process that was last seen for a service still exists; False if unknown. Cheap to call."""
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove the resources from `create`, once all services are stopped; with `volumes`, also their data."""
@@ -127,7 +127,7 @@ class Runtime(Protocol):
         """Freeze a service's processes; they keep their sockets and memory, but do not answer."""
 
     def resume(self, name: str) -> None:
-        """Undo `pause`."""
+        """Unfreeze the processes of a paused service."""
 
     def run_script(self, service: Service, *arguments: str) -> str:
         """Run a service's script with these arguments, alongside the running service; returns its output.
@@ -137,7 +137,10 @@ class Runtime(Protocol):
         """
 
     def stream_script(self, service: Service, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
-        """Like `run_script`, but `receive` gets the output as it arrives. Its exception ends the script."""
+        """Run a service's script alongside the running service, and pass its output to `receive` as it arrives.
+
+        An exception of `receive` ends the script.
+        """
 
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
@@ -170,16 +173,19 @@ class Runtime(Protocol):
         return None
 
     @property
-    def guests(self) -> "GuestEndpoints":
-        """The endpoints beside the application; only for a cluster over hosts."""
+    def guests(self) -> "AdoptedEndpoints":
+        """The endpoints that run as the application's adopted service; only for a cluster over hosts."""
         raise HaopError("the cluster does not run on several hosts")
 
     def containers(self, name: str) -> "Containers":
-        """The containers on the machine of a service; only for a deployment `in_containers`."""
+        """Return the containers on the machine of a service; only for a deployment `in_containers`."""
         raise HaopError(f"{name} does not run in a container")
 
     def disk(self, name: str) -> DiskFacts | Gap:
-        """Free space, mode and owner of a node's data directory; in a container, only while the container runs."""
+        """Return the free space, mode and owner of a node's data directory.
+
+        In a container, this works only while the container runs.
+        """
         from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
 
         try:
@@ -188,7 +194,7 @@ class Runtime(Protocol):
             return Gap(f"{name}: {error.message}", failed=True)
 
     def work(self, name: str) -> Sequence[Work]:
-        """What the processes of a running node are working on, and how far they have come.
+        """Return what the processes of a running node are working on, and how far they have come.
 
         Raises:
             HaopError: they cannot be listed.
@@ -205,7 +211,9 @@ class Runtime(Protocol):
         return
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
-        """Run a job with the nodes' programs, and yield its output. It is stopped when the generator is closed.
+        """Run a job's script on a node's disk with the nodes' PostgreSQL binaries, and yield its output.
+
+        It is stopped when the generator is closed.
 
         Raises:
             HaopError: the job failed; includes the last lines of its stderr, each of which `report` has received.
@@ -213,7 +221,10 @@ class Runtime(Protocol):
         raise Refused("this runtime cannot run programs on a node's disk")
 
     def check_programs(self, settings: str, step: Step) -> None:
-        """Get the nodes' programs, and refuse settings that they reject. The data may be of another version."""
+        """Get the nodes' PostgreSQL binaries or image, and refuse settings that they reject.
+
+        The data may be of another version.
+        """
         return
 
     def share_configuration(self) -> None:
@@ -221,43 +232,51 @@ class Runtime(Protocol):
         return
 
     def applied_files(self) -> Mapping[str, bytes]:
-        """The files of the project's folder as `haop up` has last applied them, by their paths; none if unknown."""
+        """Return the files of the applied configuration, by their paths in the project folder; none if unknown."""
         return {}
 
     def missing_parts(self) -> Mapping[str, Collection[Part]]:
-        """By service, what was removed since the services were created, as far as known."""
+        """Return the Docker resources that were removed since the services were created, by service, if known."""
         return {}
 
     def origins(self) -> Sequence[Path]:
-        """The project folders from which the services were created or started, the earliest first, as far as known."""
+        """Return the known project folders from which the services were created or started, the earliest first."""
         return ()
 
     def first_in_hba(self, line: str) -> AbstractContextManager[bool]:
-        """Let running nodes use this rule before those of `pg_hba.conf` while the context is open, if they can."""
+        """Put a rule first in the running nodes' `pg_hba.conf` while the context is open.
+
+        The context yields whether the runtime can do that.
+        """
         return nullcontext(enter_result=False)
 
     def remember(self, name: str) -> None:
-        """For the guard: note what it needs to create a service again if that is removed."""
+        """Store what the guard needs to create a service again after its removal."""
         return
 
     def is_kept(self) -> bool:
-        """Whether `keep_for_start` is in effect."""
+        """Return whether placeholder containers protect the services' Docker resources from a prune."""
         return False
 
     def stop_keeping(self) -> None:
-        """End `keep_for_start`."""
+        """Remove the placeholder containers that protect the services' Docker resources from a prune."""
         return
 
     def keep_for_start(self) -> None:
-        """For the guard, before it stops all services: protect from a prune what they need to start again."""
+        """Start placeholder containers, which protect from a prune what the services need to start again.
+
+        The guard calls this before it stops all services.
+        """
         return
 
     def needs_restart_for_secrets(self, service: Service) -> bool:
-        """Whether a running sidecar has got secrets that it reads only at its start."""
+        """Return whether a running sidecar has got secrets that it reads only at its start."""
         return False
 
     def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
-        """Report what others ask Docker to do with these nodes; only for a deployment `in_containers`.
+        """Yield the requests to stop or start these nodes that Docker gets from other programs.
+
+        Only for a deployment `in_containers`.
 
         Raises:
             HaopError: they cannot be observed, now or any more.
@@ -265,11 +284,11 @@ class Runtime(Protocol):
         raise HaopError("the nodes do not run in containers")
 
     def prepare_create(self) -> None:
-        """Do the slow reading of the next `create`, while there is time. Changes nothing, and raises nothing."""
+        """Cache the slow queries that the next creation of the services needs. Changes nothing, and raises nothing."""
         return
 
     def follow_tag(self) -> None:
-        """From this call on, `create` also regards a container as outdated if the nodes' tag names another image."""
+        """Make later calls of `create` regard a container as outdated if the nodes' tag names another image."""
         return
 
     def check_image(self) -> None:
@@ -277,19 +296,24 @@ class Runtime(Protocol):
         return
 
     def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
-        """The files of `stack/` that only this runtime needs; calls `services` only if the files describe them."""
+        """Return the files of `stack/` that only this runtime needs.
+
+        Calls `services` only if the files describe them.
+        """
         return {}
 
     def unexpected_exits(self) -> Sequence[LastExit]:
-        """The last unexpected exit of each service, as far as the runtime knows it."""
+        """Return the last unexpected exit of each service, as far as the runtime knows it."""
         return ()
 
     def address(self, name: str) -> str | None:
-        """The address of a running service on the applications' network; this machine may have no route to it."""
+        """Return a running service's address on the applications' network; this machine may have no route to it."""
         return None
 
     def answers_by_second_route(self, name: str) -> bool:
-        """Whether a node accepts a new session through no port of this machine; False if there is no such route.
+        """Return whether a node accepts a new session by a route that uses no port of this machine.
+
+        False if there is no such route.
 
         Raises:
             HaopError: it could not be asked.
@@ -301,13 +325,13 @@ class Runtime(Protocol):
         return nullcontext(place)
 
     def psql(self) -> Path | None:
-        """The psql on this machine that fits the servers best; None if there is none."""
+        """Return the psql on this machine that fits the servers best; None if there is none."""
         return Path(found) if (found := shutil.which("psql")) else None
 
     def psql_in_container(
         self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool
     ) -> tuple[str, ...] | None:
-        """The command that runs psql in a node's container, without any secret; None if there is no such command.
+        """Return the command that runs psql in a node's container, without any secret; None if there is none.
 
         The command takes the passwords of further roles from its variable `PASSFILE_LINES`.
 
@@ -334,43 +358,46 @@ class Machines(Protocol):
         """Kill services, which start again by themselves after a minute at most."""
 
     def clear_faults(self) -> None:
-        """Clear all of these faults immediately."""
+        """End all injected host faults immediately."""
 
 
-class GuestEndpoints(Protocol):
-    """The endpoints among an application's containers, on any host and on this machine."""
+class AdoptedEndpoints(Protocol):
+    """The endpoints that run as an application's adopted service, on any host and on this machine."""
 
     @property
     def local(self) -> "Containers":
         """The containers of this machine."""
 
     def provide(self, service: Service, *, only_here: bool = False) -> None:
-        """Write their scripts and secrets; with `only_here`, not to other machines."""
+        """Write the adopted service's scripts and secrets; with `only_here`, not to other machines."""
 
     def states(self) -> Mapping[str, bool]:
-        """The machines that have one, and whether it runs."""
+        """Return whether the adopted service runs, for each machine that has its container."""
 
     def running(self) -> Mapping[str, "Containers"]:
-        """The containers of each machine on which one runs."""
+        """Return the containers of each machine on which the adopted service runs."""
 
     def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
-        """For each of these machines, a function that runs a command of the service's script."""
+        """Return a function that runs the service's script, for each machine on which the adopted service runs."""
 
     def address(self, place: str) -> str:
-        """The address of the container on that machine."""
+        """Return the address of the adopted service's container on a machine."""
 
 
 class Files(Protocol):
     """The files of services, also of stopped ones: below a node's data directory, or anywhere with an absolute path."""
 
     def has_file(self, name: str, path: PurePosixPath) -> bool:
-        """Whether a file exists."""
+        """Return whether a file exists."""
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
-        """The content of a file; None if it does not exist."""
+        """Return the content of a file; None if it does not exist."""
 
     def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """The chunks of a file from an offset on; none if it does not exist. Close the generator to stop early."""
+        """Yield the chunks of a file from an offset on; none if it does not exist.
+
+        Close the generator to stop early.
+        """
 
     def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
         """Give a running service's server read access to files in one folder of another service.
@@ -442,13 +469,13 @@ class Data(Files, Protocol):
         """
 
     def replacing(self, name: str) -> bool:
-        """Whether the node will start with the data of `replace`."""
+        """Return whether a node's next start will replace its data directory with restored data."""
 
     def rejoining(self, name: str) -> bool:
-        """Whether a running node is about to become a standby, by its marker; it must not be stopped now."""
+        """Return whether a running node is about to become a standby, by its marker; it must not be stopped now."""
 
     def rebuilding(self, name: str) -> bool:
-        """Whether a rebuild of the node is pending or in progress."""
+        """Return whether a rebuild of the node is pending or in progress."""
 
     def cancel_rebuild(self, name: str) -> None:
-        """Undo `readmit(rebuild=True)` for a stopped node: restore its data and its marker."""
+        """Cancel the pending rebuild of a stopped node: restore its data and its fence marker."""

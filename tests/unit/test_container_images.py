@@ -59,32 +59,32 @@ def test_node_is_observed_although_its_container_or_the_name_of_its_image_cannot
     runtime.stack = stack = Mock()
     stack.fence.has_just_exited.return_value = False
     stack.containers.inspect.return_value = stack.containers.image_id.return_value = None
-    stack.creator.restore_kept.side_effect = stack.containers.tag.side_effect = HaopError("no space left")
+    stack.creator.recreate_protected.side_effect = stack.containers.tag.side_effect = HaopError("no space left")
 
     assert runtime.state("db1").state is State.STOPPED
     assert runtime._image({"Config": {"Image": "haop-adopted-a:1"}, "Image": "old"}).startswith("haop-adopted-a:1@")
 
 
-def test_keeper_gets_no_variable_of_the_services(tmp_path, monkeypatch):
+def test_placeholder_gets_no_variable_of_the_services(tmp_path, monkeypatch):
     monkeypatch.setattr(definitions, "of", lambda *_: {"config": {"Image": "pg:17", "Env": ["PASSWORD=hidden"]}})
     containers = MagicMock()
 
-    ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock()).keep()
+    ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock()).start_placeholders()
 
     (created,) = containers.client.create_container.call_args_list
     assert "hidden" not in str(created)
 
 
-def test_kept_definition_is_used_only_while_a_keeper_exists(tmp_path, monkeypatch):
+def test_kept_definition_is_used_only_while_a_placeholder_exists(tmp_path, monkeypatch):
     definition = {"config": {"Image": "pg:17"}}
     monkeypatch.setattr(definitions, "of", lambda *_: definition)
     monkeypatch.setattr(definitions, "create", create := Mock())
     containers = MagicMock()
     creator = ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock())
-    creator.keep()
-    assert not creator.restore_kept("db1")
+    creator.start_placeholders()
+    assert not creator.recreate_protected("db1")
 
     containers.client.containers.return_value = [{"Id": "01", "Labels": {}}]
 
-    assert creator.restore_kept("db1")
+    assert creator.recreate_protected("db1")
     create.assert_called_once_with(containers, "db1", definition, "pg:17")

@@ -1,4 +1,7 @@
-"""Reads the applied copy of a project from its volume, for whoever may use Docker; the folder may be lost."""
+"""Reads a cluster's applied configuration from its Docker volume.
+
+This needs only access to Docker, so the project folder may be lost.
+"""
 
 import os
 
@@ -7,7 +10,7 @@ from haop.runtimes.compose.bundle import PROJECT_FILES, PROJECT_VOLUME, RECORDS_
 
 
 def clusters() -> list[str]:
-    """The names of the clusters that have such a volume on this machine."""
+    """Return the names of the clusters that have a volume of applied configuration on this machine."""
     from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
     from haop.docker.containers import Containers  # noqa: PLC0415 - the same
 
@@ -15,7 +18,7 @@ def clusters() -> list[str]:
 
 
 def read(cluster: str) -> applied.Files:
-    """The files of a cluster; none if it has no such volume."""
+    """Return the files of a cluster's applied configuration, by path; none if their volume does not exist."""
     from haop.docker.containers import Containers  # noqa: PLC0415 - see above
     from haop.docker.helpers import read_volume  # noqa: PLC0415 - see above
 
@@ -26,7 +29,7 @@ def read(cluster: str) -> applied.Files:
 
 
 def take_over(project: Project, image: str) -> None:
-    """Give the cluster's home and its mirror to this user."""
+    """Make the current user the owner of the cluster's state directory and of its mirror volume."""
     from haop.docker.containers import Containers  # noqa: PLC0415 - see above
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - see above
 

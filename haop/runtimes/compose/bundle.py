@@ -1,7 +1,7 @@
-"""Writes what the one-shot service `haop_apply` copies out of the project's folder: see `apply.sh`.
+"""Writes the bundle of configuration and secrets that the one-shot service `haop_apply` copies into volumes.
 
 The bundle is a tar file with a folder for each volume. Its checksum is a variable of that service, so Compose creates
-the service again, and runs it, exactly when the bundle has changed.
+the service again, and runs it, exactly when the bundle has changed. The service's script is `apply.sh`.
 """
 
 import hashlib
@@ -17,7 +17,7 @@ from haop.system import package, state_file
 APPLY = "haop_apply"  # no node can have an underscore in its name
 STACK_VOLUME, PROJECT_VOLUME = "haop_stack", "haop_project"
 _ENDPOINT_VOLUME, PRIVATE = "haop_endpoint", "private"  # of an adopted service; its folder of secrets
-RECORDS_VOLUME = "haop_records"  # the mirror of the home
+RECORDS_VOLUME = "haop_records"  # the mirror of the state directory
 PROJECT_FILES = "files.json"  # in PROJECT_VOLUME
 CHANGED = ".changed"  # in a volume of secrets; its time is that of their last change
 _SECRETS_SUFFIX = "_secrets"
@@ -25,16 +25,20 @@ _TAR, _VARIABLES = "bundle.tar", "bundle.env"  # in `.haop/secrets`
 
 
 def secrets_volume(service: str) -> str:
+    """Return the name of the volume with a service's secrets, without the cluster's prefix."""
     return f"{service}{_SECRETS_SUFFIX}"
 
 
 def is_applied_volume(name: str) -> bool:
-    """Whether a volume of the stack has a part of the applied copy, and no data."""
+    """Return whether a volume of the stack holds applied configuration or secrets, and no data."""
     return name.startswith("haop_") or name.endswith(_SECRETS_SUFFIX)
 
 
 def write(project: Project, services: Mapping[str, Service], hba: str = "") -> None:
-    """Write the secrets of these services, and the bundle with those of all; `hba` precedes `pg_hba.conf` in it."""
+    """Write the secret files of `services`, and the bundle with the configuration and secrets of all services.
+
+    In the bundle, the text `hba` precedes the rules of `pg_hba.conf`.
+    """
     folder = project.state / "secrets"
     state_file.make_folder(folder, mode=0o700)
     for service in services.values():
@@ -43,12 +47,12 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
             for name in service.folders:
                 (project.state / name).mkdir(exist_ok=True)
                 (project.state / name).chmod(0o755)  # whatever the umask is: the container's user is another one
-    content = _packed(_parts(project, hba))
+    content = _pack(_files_by_folder(project, hba))
     scripts = project.spec.compose.init_scripts
     variables = {
         "HAOP_BUNDLE": hashlib.sha256(content).hexdigest(),
         "HAOP_DOCKER_SOCKET": owner_and_mode(Path(project.placement.socket)),
-        "HAOP_INIT_SCRIPTS": _times(project.root / scripts) if scripts else "",
+        "HAOP_INIT_SCRIPTS": _metadata_digest(project.root / scripts) if scripts else "",
     }
     text = "".join(f"{name}={value}\n" for name, value in variables.items()).encode()
     for name, wanted in ((_TAR, content), (_VARIABLES, text)):
@@ -57,52 +61,57 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
 
 
 def is_written(project: Project) -> bool:
+    """Return whether the bundle and the file of its environment variables exist."""
     return all((project.state / "secrets" / name).exists() for name in (_TAR, _VARIABLES))
 
 
 def variables(project: Project) -> list[str]:
-    """The variables of the one-shot service, as NAME=value."""
+    """Return the environment variables of the one-shot service `haop_apply`, as NAME=value."""
     return (project.state / "secrets" / _VARIABLES).read_text(encoding="utf-8").splitlines()
 
 
-def _parts(project: Project, hba: str) -> dict[str, Files]:
+def _files_by_folder(project: Project, hba: str) -> dict[str, Files]:
+    """Return the files of the bundle, by folder: one for each volume, and some for the state directory."""
     spec, stack = project.spec, {**applied.of_folder(project.stack)}
     stack["pg_hba.conf"] = hba.encode() + stack["pg_hba.conf"]
     names = (*(node.name for node in spec.nodes), *spec.sidecars)
     secrets = {name: applied.of_folder(project.state / "secrets" / name) for name in names}
-    parts = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}
+    folders = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}
     if configuration := applied.staged(project):
-        parts[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}
-        parts["home/project"] = applied.for_guard(configuration)
+        folders[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}
+        folders["home/project"] = applied.for_guard(configuration)
     for name in spec.application.sidecars:
         scripts = {path.removeprefix(f"{name}/"): each for path, each in stack.items() if path.startswith(f"{name}/")}
-        parts[_ENDPOINT_VOLUME] = scripts | {f"{PRIVATE}/{path}": each for path, each in secrets[name].items()}
-        parts |= {"home/guest-scripts": scripts, "home/guest-secrets": secrets[name]}  # see apply.sh
-    return parts
+        folders[_ENDPOINT_VOLUME] = scripts | {f"{PRIVATE}/{path}": each for path, each in secrets[name].items()}
+        folders |= {"home/guest-scripts": scripts, "home/guest-secrets": secrets[name]}  # see apply.sh
+    return folders
 
 
-def _packed(parts: Mapping[str, Files]) -> bytes:
-    """Without times or owners, so that it changes only with the files."""
+def _pack(folders: Mapping[str, Files]) -> bytes:
+    """Return the folders as a tar file without times or owners, so that it changes only with the files."""
     import tarfile  # noqa: PLC0415 - `haop status` loads this module
 
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        for part, files in sorted(parts.items()):
+        for folder, files in sorted(folders.items()):
             # A new CA certificate has the same key, so the old one stays valid, and no service must restart for it.
             changed = applied.digest({name: content for name, content in files.items() if name != "ca.crt"})
-            entries = {f"{part}.digest": f"{applied.digest(files)} {changed}\n".encode()}
-            entries |= {f"{part}/{name}": content for name, content in sorted(files.items())}
+            entries = {f"{folder}.digest": f"{applied.digest(files)} {changed}\n".encode()}
+            entries |= {f"{folder}/{name}": content for name, content in sorted(files.items())}
             for name, content in entries.items():
                 entry = tarfile.TarInfo(name)
                 entry.size = len(content)
-                is_private = part == "home/project" or name.startswith(f"{_ENDPOINT_VOLUME}/{PRIVATE}/")
+                is_private = folder == "home/project" or name.startswith(f"{_ENDPOINT_VOLUME}/{PRIVATE}/")
                 entry.mode = 0o600 if is_private else 0o555 if name.endswith(".sh") else 0o444
                 archive.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()
 
 
 def owner_and_mode(socket: Path) -> str:
-    """Whoever may use Docker's socket may enter the homes."""
+    """Return `GID:MODE` for a folder that exactly the users of Docker's socket may enter.
+
+    It applies to the state directories.
+    """
     try:
         status = socket.stat()
     except OSError:
@@ -110,8 +119,8 @@ def owner_and_mode(socket: Path) -> str:
     return f"{status.st_gid}:{'777' if status.st_mode & 0o002 else '770' if status.st_mode & 0o020 else '700'}"
 
 
-def _times(folder: Path) -> str:
-    """Changes with the files of a folder, which may be too large to read."""
+def _metadata_digest(folder: Path) -> str:
+    """Return a digest of the names, sizes and times of a folder's files, which may be too large to read."""
     files = {path.name: f"{path.lstat().st_size} {path.lstat().st_mtime_ns}".encode() for path in folder.glob("*")}
     return applied.digest(files)
 

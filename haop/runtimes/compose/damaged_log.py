@@ -18,29 +18,34 @@ _TAILS = (4096, 1024, 256, 64, 16, 4, 1)
 _RECORD = b'{"log":'  # begins each record; inside of one, quotes are escaped
 
 
-def lines(containers: "Containers", name: str, since: datetime | None) -> Iterator[str]:
-    """All lines of the log, or those since a time."""
+def read_lines(containers: "Containers", name: str, since: datetime | None) -> Iterator[str]:
+    """Yield all lines of a container's log, or the lines since a time, also past damage."""
     newest = _tail(containers, name, 1, since)
     is_complete, count, held = False, 0, list[str]()
     for line in containers.log(name, since, follow=False):
         yield from held  # the last line may be Docker's error
         count, held = count + len(held), [line]
-        is_complete = is_complete or _reaches([line], newest)
-    yield from held if is_complete or not (held or newest) else _past_damage(containers, name, since)[count:] or held
+        is_complete = is_complete or _includes_newest([line], newest)
+    yield from (
+        held if is_complete or not (held or newest) else _read_past_damage(containers, name, since)[count:] or held
+    )
 
 
 def intact_tail(containers: "Containers", name: str, most: int) -> tuple[int, list[str]]:
-    """How many of the last lines Docker can be asked for, and its answer. Less than `most` if there is damage."""
+    """Return how many of a log's last lines Docker can be asked for, and those lines.
+
+    The number is less than `most` if the log is damaged.
+    """
     newest = _tail(containers, name, 1)
     for count in (most, *(each for each in _TAILS if each < most)):
         found = _tail(containers, name, count)
-        if _reaches(found, newest) or (count == most and not (found or newest)):
+        if _includes_newest(found, newest) or (count == most and not (found or newest)):
             return count, found
     return len(newest), newest
 
 
-def _reaches(found: list[str], newest: list[str]) -> bool:
-    """Whether an answer has the newest record, which may be only the end of a long line."""
+def _includes_newest(found: list[str], newest: list[str]) -> bool:
+    """Return whether the lines include the log's newest record, which may be only the end of a long line."""
     return bool(newest) and any(line.endswith(newest[-1]) for line in found)
 
 
@@ -48,17 +53,19 @@ def _tail(containers: "Containers", name: str, count: int, since: datetime | Non
     return [*containers.log(name, since, follow=False, last=count)]
 
 
-def _past_damage(containers: "Containers", name: str, since: datetime | None) -> list[str]:
+def _read_past_damage(containers: "Containers", name: str, since: datetime | None) -> list[str]:
     if since:  # as `haop status` asks; reading the files takes a temporary container
         count, _ = intact_tail(containers, name, _TAILS[0])
         if len(recent := _tail(containers, name, count, since)) < count:
             return recent
-    text = "".join(each for content in reversed([*_files(containers, name)]) for each in _texts(content, since))
+    text = "".join(
+        each for content in reversed([*_read_files(containers, name)]) for each in _parse_records(content, since)
+    )
     return text.removesuffix("\n").split("\n") if text else []
 
 
-def _files(containers: "Containers", name: str) -> Iterator[bytes]:
-    """The contents of the log's files, the newest first. Only root could read them without Docker."""
+def _read_files(containers: "Containers", name: str) -> Iterator[bytes]:
+    """Yield the contents of the log's files, the newest first. Only root could read them without Docker."""
     from haop.docker.helpers import read_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     found = containers.inspect(name)
@@ -72,7 +79,7 @@ def _files(containers: "Containers", name: str) -> Iterator[bytes]:
         yield content
 
 
-def _texts(content: bytes, since: datetime | None) -> Iterator[str]:
+def _parse_records(content: bytes, since: datetime | None) -> Iterator[str]:
     for part in content.split(_RECORD)[1:]:
         with suppress(KeyError, ValueError):  # the record that the cut has truncated
             record = json.loads(_RECORD + part.partition(b"\0")[0])

@@ -38,17 +38,20 @@ class ContainerData:
         return self._containers.files.size(name, self._stack.data / path) is not None
 
     def _ensure_access(self, name: str) -> None:
-        """Create the container if haop needs it: Docker gives access to files only through a container."""
+        """Create a missing container, unless haop can read the node's volume directly.
+
+        Docker gives access to files only through a container.
+        """
         if not self._containers.files.host_volume(name, self._stack.data):
             self._stack.creator.ensure(name)
 
     def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
-        """Copy the files to a folder next to the other node's data."""
+        """Copy files of node `name` to a folder next to the data directory of node `to`; return that folder."""
         self._containers.files.copy(name, [self._stack.data / file for file in files], to, self._shared)
         return self._shared
 
     def unshare_files(self, to: str) -> None:
-        """Remove them with a program in that node's container."""
+        """Remove the files that `share_files` copied to node `to`, with a program in its container."""
         if self._containers.inspect(to) and self._containers.files.size(to, self._shared) is not None:
             self._containers.execute(to, "rm", "-rf", str(self._shared))
 
@@ -58,7 +61,7 @@ class ContainerData:
         return kept_wal.collect_from_container(self._containers, name, self._kept, into)
 
     def discard(self, name: str, kept: Sequence[str]) -> None:
-        """Remove kept WAL with a program in the container, if it is running."""
+        """Remove the named WAL that was kept next to a node's data directory, if its container is running."""
         kept_wal.discard_in_container(self._containers, name, self._kept, kept)
 
     def fence(self, name: str, *, damaged: bool = False) -> None:
@@ -67,25 +70,28 @@ class ContainerData:
         self._stack.fence.fence(name, damaged=damaged)
 
     def fence_dead(self, name: str) -> bool:
-        """Possible only if container processes are visible to this kernel."""
+        """Fence a node that has no processes, without waiting for Docker; return whether it is fenced.
+
+        This is possible only if container processes are visible to this kernel.
+        """
         return self._stack.fence.fence_dead(name)
 
     def enforce(self, name: str) -> str | None:
-        """Kill every container that runs PostgreSQL on the node's volume."""
+        """Kill every container that runs PostgreSQL on a fenced node's volume; return their description, or None."""
         return self._stack.fence.enforce(name) if self._containers.exists(name) else None
 
     def readmit(self, name: str, *, rebuild: bool = False) -> None:
-        """Change the marker from "fenced" to "rejoin"; Docker may start the container again."""
+        """Allow a fenced node to start as a standby: change its fence marker to "rejoin"."""
         self._stack.creator.ensure(name)
         self._stack.fence.open_for_rejoin(name, rebuild=rebuild)
 
     def reinstate(self, name: str) -> None:
-        """Change the marker from "fenced" to "reinstate"; Docker may start the container again."""
+        """Allow a fenced node to start in its former role: change its fence marker to "reinstate"."""
         self._stack.creator.ensure(name)
         self._stack.fence.open_for_reinstatement(name)
 
     def replace(self, name: str) -> None:
-        """Change the marker to "restored"; the node script does the rest."""
+        """Set a node's fence marker to "restored", so that its next start swaps in the restored data directory."""
         self._stack.fence.open_for_restored(name)
 
     def replacing(self, name: str) -> bool:

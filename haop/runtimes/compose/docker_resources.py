@@ -1,6 +1,7 @@
-"""Notes the parts of each service, finds those that were removed since, and restores what Compose would not.
+"""Records the Docker resources of each service, finds the removed ones, and restores what Compose would not.
 
-Only a container says which image and volumes it uses, and it is removed before them.
+The resources are containers, images, volumes and networks. They are recorded because only a container says which image
+and volumes it uses, and a prune removes the container first.
 """
 
 import json
@@ -22,50 +23,64 @@ from haop.runtimes.compose.stack import Stack
 from haop.system import state_file
 from haop.system.tolerance import tolerated
 
-_SERVICE, _ONE_OFF = "com.docker.compose.service", "com.docker.compose.oneoff"
-_ANONYMOUS = re.compile("[0-9a-f]{64}")  # such a volume is removed with its container
+_SERVICE_LABEL, _ONE_OFF_LABEL = "com.docker.compose.service", "com.docker.compose.oneoff"
+_ANONYMOUS_VOLUME = re.compile("[0-9a-f]{64}")  # such a volume is removed with its container
 
 
-def note(project: Project, containers: Containers) -> None:
-    """A service that has no container keeps its last entry."""
-    known = _noted(project)
-    parts = known | _in_use(project, containers)
-    if parts != known:
-        document = {service: sorted(each) for service, each in parts.items()}
+def record_in_use(project: Project, containers: Containers) -> None:
+    """Record the container, image and volumes that each service uses.
+
+    A service that has no container keeps its last entry.
+    """
+    recorded = _read_record(project)
+    resources = recorded | _list_in_use(project, containers)
+    if resources != recorded:
+        document = {service: sorted(each) for service, each in resources.items()}
         state_file.replace(_path(project), json.dumps(document), durable=False)
 
 
-def forget(project: Project) -> None:
-    """Call before parts are removed on purpose."""
+def delete_record(project: Project) -> None:
+    """Delete the record of the Docker resources, so that none is reported as missing.
+
+    Call this before resources are removed on purpose.
+    """
     state_file.remove(_path(project))
 
 
-def missing(project: Project, containers: Containers, networks: Sequence[str]) -> dict[str, set[Part]]:
-    """By service. While nothing is missing, this costs two listings."""
-    if not (known := _noted(project)):
+def find_missing(project: Project, containers: Containers, networks: Sequence[str]) -> dict[str, set[Part]]:
+    """Return the recorded Docker resources and the `networks` that no longer exist, by service.
+
+    While nothing is missing, this costs two listings.
+    """
+    if not (recorded := _read_record(project)):
         return {}
-    in_use = _in_use(project, containers)
-    doubtful = dict(known)
-    for service in known.keys() & in_use.keys():  # a container keeps its volumes, and may have got another name
-        doubtful[service] = {part for part in known[service] - in_use[service] if part.kind is Kind.IMAGE}
+    in_use = _list_in_use(project, containers)
+    maybe_removed = dict(recorded)
+    for service in recorded.keys() & in_use.keys():  # a container keeps its volumes, and may have got another name
+        maybe_removed[service] = {
+            resource for resource in recorded[service] - in_use[service] if resource.kind is Kind.IMAGE
+        }
     if not containers.have_networks(*networks):  # a stopped container still names a network that is gone
         for node in project.spec.nodes:
-            doubtful.setdefault(node.name, set()).update(Part(Kind.NETWORK, name) for name in networks)
-    gone = {part for part in set().union(*doubtful.values()) if not _exists(containers, part)}
-    return {service: parts & gone for service, parts in doubtful.items() if parts & gone}
+            maybe_removed.setdefault(node.name, set()).update(Part(Kind.NETWORK, name) for name in networks)
+    removed = {resource for resource in set().union(*maybe_removed.values()) if not _exists(containers, resource)}
+    return {service: resources & removed for service, resources in maybe_removed.items() if resources & removed}
 
 
 def restore_images(stack: Stack, services: Mapping[str, Service], step: Step) -> None:
-    """Those of existing containers. These run without them, so a failure is only a warning."""
+    """Pull or build the images that were removed from under existing containers.
+
+    The containers run without them, so a failure is only a warning.
+    """
     containers = stack.containers
-    for name, parts in _in_use(stack.project, containers).items():
+    for name, resources in _list_in_use(stack.project, containers).items():
         service = services.get(name)
-        if not service or service.is_guest or any(part.kind is Kind.IMAGE for part in parts):
+        if not service or service.is_guest or any(resource.kind is Kind.IMAGE for resource in resources):
             continue
-        if not (found := containers.inspect(name)) or images.name_of(found["Config"]) != service.image:
+        if not (container := containers.inspect(name)) or images.name_of(container["Config"]) != service.image:
             continue
         with tolerated(f"the image of {name} was not restored"):
-            images.recover(containers, service.image, found["Image"])
+            images.recover(containers, service.image, container["Image"])
             if not containers.has_image(service.image):
                 with step(f"restore the image {service.image}") as report:
                     if service.build:
@@ -75,15 +90,22 @@ def restore_images(stack: Stack, services: Mapping[str, Service], step: Step) ->
 
 
 def restore_networks(stack: Stack, services: Mapping[str, Service], networks: Sequence[str]) -> None:
-    """Create those that were removed from running containers, and connect the sidecars; the engine connects nodes."""
+    """Create the networks that were removed from under running containers, and reconnect the sidecars.
+
+    A sidecar that routes clients is also restarted. The replication engine reconnects the nodes.
+    """
     containers, spec = stack.containers, stack.spec
     node = spec.nodes[0].name
     if not containers.have_networks(*networks) and stack.is_running(node):
         stack.compose.run("up", "--no-start", "--no-recreate", node, report=lambda _line: None)
     for name in services.keys() & spec.sidecars.keys():
         service = services[name]
-        found = None if service.on_host_network else containers.inspect(name)
-        if found and found["State"]["Status"] == "running" and spec.name not in found["NetworkSettings"]["Networks"]:
+        container = None if service.on_host_network else containers.inspect(name)
+        if (
+            container
+            and container["State"]["Status"] == "running"
+            and spec.name not in container["NetworkSettings"]["Networks"]
+        ):
             containers.connect(name, spec.name, [spec.sidecars[name].guest_of or name, *service.aliases])
             if spec.sidecars[name].leads_to:  # the sessions of its clients would hang on its former address
                 with claims.claim(stack.project, [name]):
@@ -95,52 +117,55 @@ def _path(project: Project) -> Path:
     return project.records / "guard" / "parts.json"
 
 
-def _services(project: Project) -> set[str]:
+def _service_names(project: Project) -> set[str]:
     return {APPLY, *(node.name for node in project.spec.nodes), *project.spec.sidecars}
 
 
-def _noted(project: Project) -> dict[str, set[Part]]:
+def _read_record(project: Project) -> dict[str, set[Part]]:
+    """Return the recorded Docker resources, by service; none if the record is missing or damaged."""
     with suppress(FileNotFoundError, AttributeError, TypeError, ValueError):  # `haop up` writes it again
         document = json.loads(_path(project).read_bytes())
-        services = document.keys() & _services(project)
+        services = document.keys() & _service_names(project)
         return {service: {Part(Kind(kind), name) for kind, name in document[service]} for service in services}
     return {}
 
 
-def _in_use(project: Project, containers: Containers) -> dict[str, set[Part]]:
-    """The parts of the services that have a container."""
-    labels = [f"{IDENTITY}={containers.identity}", f"{_ONE_OFF}=False"]
+def _list_in_use(project: Project, containers: Containers) -> dict[str, set[Part]]:
+    """Return the Docker resources of each service that has a container."""
+    labels = [f"{IDENTITY}={containers.identity}", f"{_ONE_OFF_LABEL}=False"]
     with translate_errors("list containers"):
         listed = containers.client.containers(all=True, filters={"label": labels})
-    found = {}
-    for each in listed:
-        service = each["Labels"].get(_SERVICE)
-        if service in _services(project):
-            found[service] = _of_container(each["Names"][0], each)
-            if not each["Image"].startswith("sha256:"):  # Docker lists the ID once the name has left that image
-                found[service].add(Part(Kind.IMAGE, each["Image"]))
+    in_use = {}
+    for container in listed:
+        service = container["Labels"].get(_SERVICE_LABEL)
+        if service in _service_names(project):
+            in_use[service] = _container_and_volumes(container["Names"][0], container)
+            if not container["Image"].startswith("sha256:"):  # Docker lists the ID once the name has left that image
+                in_use[service].add(Part(Kind.IMAGE, container["Image"]))
     for service in project.spec.application.sidecars:  # the application's project provides its image
-        if guest := containers.inspect(service):
-            found[service] = _of_container(guest["Name"], guest)
-    return found
+        if adopted := containers.inspect(service):
+            in_use[service] = _container_and_volumes(adopted["Name"], adopted)
+    return in_use
 
 
-def _of_container(name: str, container: Mapping[str, Any]) -> set[Part]:
+def _container_and_volumes(name: str, container: Mapping[str, Any]) -> set[Part]:
+    """Return a container and its named volumes as Docker resources."""
     mounted = (Part(Kind.VOLUME, mount["Name"]) for mount in container["Mounts"] if _is_named_volume(mount))
     return {Part(Kind.CONTAINER, name.lstrip("/")), *mounted}
 
 
 def _is_named_volume(mount: Mapping[str, Any]) -> bool:
-    return bool(mount.get("Name")) and not _ANONYMOUS.fullmatch(mount["Name"])
+    return bool(mount.get("Name")) and not _ANONYMOUS_VOLUME.fullmatch(mount["Name"])
 
 
-def _exists(containers: Containers, part: Part) -> bool:
-    match part.kind:
+def _exists(containers: Containers, resource: Part) -> bool:
+    """Return whether Docker still has a resource that no listed container uses."""
+    match resource.kind:
         case Kind.VOLUME:
-            return volumes.exists(containers.client, part.name)
+            return volumes.exists(containers.client, resource.name)
         case Kind.NETWORK:
-            return containers.have_networks(part.name)
+            return containers.have_networks(resource.name)
         case Kind.IMAGE:
-            return containers.has_image(part.name)
+            return containers.has_image(resource.name)
         case Kind.CONTAINER:
             return False  # it would have been listed

@@ -35,14 +35,14 @@ class ContainerFence:
         self._writing = threading.RLock()  # `fence` and `fence_dead` may run at the same time
 
     def blocks_primary(self, name: str) -> bool:
-        """Whether the node's marker prevents it from being the primary."""
+        """Return whether the node's marker prevents it from being the primary."""
         return self._has_marker(name) and fence_marker.blocks_primary(self.read_marker(name))
 
     def _has_marker(self, name: str) -> bool:
         return self._containers.files.size(name, self._marker) is not None
 
     def read_marker(self, name: str) -> str:
-        """The text of the marker; "" if there is none."""
+        """Return the text of a node's fence marker; "" if there is none."""
         size = self._containers.files.size(name, self._marker)
         if size is None:  # the usual case, ten times as fast as reading
             return ""
@@ -77,7 +77,7 @@ class ContainerFence:
         return self._is_dead(name)  # Docker may have restarted it before the marker was there
 
     def has_just_exited(self, name: str) -> bool:
-        """Whether a node exited a moment ago, so that Docker does not answer requests about it yet."""
+        """Return whether a node exited a moment ago, so that Docker does not answer requests about it yet."""
         return self._containers.has_just_exited(name, self._peers(name))
 
     def _is_dead(self, name: str) -> bool:
@@ -87,10 +87,10 @@ class ContainerFence:
         return [node for node in self._nodes if node != name]
 
     def intruder(self, name: str) -> str | None:
-        """The container that runs PostgreSQL on a fenced node's data; None if there is none, or no fence."""
-        return self._server(name) if self._is_sealed(name) else None
+        """Return the container that runs PostgreSQL on a fenced node's data; None if there is none, or no fence."""
+        return self._describe_servers(name) if self._is_sealed(name) else None
 
-    def _server(self, name: str) -> str | None:
+    def _describe_servers(self, name: str) -> str | None:
         found = self._containers.servers(name)
         return f"container {' and '.join(found)}" if found else None
 
@@ -102,34 +102,37 @@ class ContainerFence:
         return found is not None and found["State"]["Running"] and not found["State"]["Restarting"]
 
     def enforce(self, name: str) -> str | None:
-        """Kill any server on a fenced node's data and seal the data; returns the server, or None."""
+        """Kill any server on a fenced node's data and seal the data; return the server's description, or None."""
         if not self._is_sealed(name):
             return None
         if self._is_dead(name):
             self._seal(name)
             return None
-        if found := self._server(name):
+        if found := self._describe_servers(name):
             self._containers.set_restart(name, "no")  # Docker treats a direct SIGKILL as a crash
             self._kill(name)
         self._seal(name)
         return found
 
     def open_for_rejoin(self, name: str, *, rebuild: bool) -> None:
-        """Allow a start, but only as a standby. Docker must not restart a rebuild: that would hide its failure."""
+        """Change a node's fence marker so that the node may start, but only as a standby.
+
+        Docker must not restart a rebuild: that would hide its failure.
+        """
         self.enforce(name)
         marker = fence_marker.readmitted(name, self.read_marker(name), rebuild=rebuild)
         if fence_marker.is_rebuild(marker):
             self._containers.set_restart(name, "no")
-        self._mark(name, marker)
+        self._write_marker(name, marker)
 
     def open_for_reinstatement(self, name: str) -> None:
-        """Allow a start in the former role."""
+        """Change a node's fence marker so that the node may start in its former role."""
         self.enforce(name)
-        self._mark(name, fence_marker.reinstated(name, self.read_marker(name)))
+        self._write_marker(name, fence_marker.reinstated(name, self.read_marker(name)))
 
     def open_for_restored(self, name: str) -> None:
-        """Allow a start as the primary, on restored data."""
-        self._mark(name, fence_marker.RESTORED)
+        """Change a node's fence marker so that the node may start as the primary, on restored data."""
+        self._write_marker(name, fence_marker.RESTORED)
 
     def cancel_rebuild(self, name: str) -> None:
         """Restore the marker from before a rebuild, unless the clone has already replaced the data.
@@ -138,7 +141,7 @@ class ContainerFence:
         """
         marker = self.read_marker(name)
         if fence_marker.is_rebuild(marker) and self._containers.files.size(name, self._replaced) is None:
-            self._mark(name, fence_marker.before_rebuild(marker) or fence_marker.REJOIN)
+            self._write_marker(name, fence_marker.before_rebuild(marker) or fence_marker.REJOIN)
 
     def _kill(self, name: str) -> None:
         """Kill every container that uses the node's volume, including its own."""
@@ -146,9 +149,9 @@ class ContainerFence:
 
     def _mark_fenced(self, name: str, *, damaged: bool) -> None:
         with self._writing:
-            self._mark(name, fence_marker.fenced(self.read_marker(name), damaged=damaged))
+            self._write_marker(name, fence_marker.fenced(self.read_marker(name), damaged=damaged))
 
-    def _mark(self, name: str, marker: str) -> None:
+    def _write_marker(self, name: str, marker: str) -> None:
         """Write the marker, flush it and verify it. If haop cannot flush it, `sync` in another container does."""
         with self._writing:
             flushed = self._containers.files.write(name, self._marker, f"{marker}\n", self._spare_file)
@@ -162,7 +165,7 @@ class ContainerFence:
         """Make PostgreSQL refuse to start on the data. If that fails, the marker remains and haop enforces it."""
         if self._containers.files.size(name, self._data / "PG_VERSION") is None:
             return
-        if self.read_marker(name) == fence_marker.PUT_BACK:  # they are the owner's, and stay as they are
+        if self.read_marker(name) == fence_marker.PUT_BACK:  # the owner's files stay as they are
             return
         try:
             with self._writing:

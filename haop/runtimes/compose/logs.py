@@ -28,7 +28,10 @@ _ZERO_TIME = "0001-01-01"
 
 
 def stopped_state(state: Mapping[str, Any], image: str) -> ServiceState:
-    """The state of a container that does not run. Docker keeps an error only of a failed start, and then gives up."""
+    """Return the state of a container that does not run.
+
+    Docker keeps an error only of a failed start, and then gives up.
+    """
     has_failed = bool(state["Error"]) and not state["Restarting"]
     return ServiceState(
         State.STOPPED,
@@ -50,7 +53,7 @@ def _problem(state: Mapping[str, Any]) -> Problem | None:
 
 
 def exit_reason(state: Mapping[str, Any]) -> str | None:
-    """Why a stopped container exited; None if it never ran."""
+    """Return why a stopped container exited; None if it never ran."""
     if problem := _problem(state):
         return problem
     if state["FinishedAt"].startswith(_ZERO_TIME):
@@ -59,12 +62,12 @@ def exit_reason(state: Mapping[str, Any]) -> str | None:
 
 
 def has_stopped(container: Mapping[str, Any]) -> bool:
-    """Whether the container has ever stopped; it may be running again."""
+    """Return whether the container has ever stopped; it may be running again."""
     return not container["State"]["FinishedAt"].startswith(_ZERO_TIME)
 
 
 def unexpected_exit(name: str, container: Mapping[str, Any]) -> LastExit | None:
-    """An unexpected exit of a container; None if there was none."""
+    """Return the time and reason of a container's last exit if it was unexpected; else None."""
     state = container["State"]
     if not has_stopped(container):
         return None
@@ -92,7 +95,9 @@ def parse_time(text: str) -> datetime:
 def merged(
     logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | None, intact: Collection[str] = ()
 ) -> Iterator[LogLine]:
-    """The log entries of several services by time; with `follow`, new ones are sorted five times a second.
+    """Yield the log entries of several services in order of time.
+
+    With `follow`, new entries are sorted five times a second.
 
     Args:
         logs: the `Containers` of each service, by service name.
@@ -104,7 +109,7 @@ def merged(
     def past(name: str) -> Iterator[str]:
         if name in intact:
             return logs[name].log(name, since, follow=False)
-        return damaged_log.lines(logs[name], name, since)
+        return damaged_log.read_lines(logs[name], name, since)
 
     shown = since
     old = (_parse(past(name), name) for name in logs)
@@ -112,18 +117,21 @@ def merged(
         yield line
         shown = line.at
     if follow:
-        yield from _following(logs, shown)
+        yield from _follow_logs(logs, shown)
 
 
 def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
-    """The log entries of a container, the newest first; reads the end of the log, and all of it only if needed."""
+    """Yield the log entries of a container, the newest first.
+
+    Reads the end of the log, and the whole log only if needed.
+    """
     asked, lines = damaged_log.intact_tail(containers, name, _LINES_AT_FIRST)
     entries = [*_parse(lines, name)]
     if len(lines) < asked == _LINES_AT_FIRST:
         yield from reversed(entries)
         return
     yield from reversed(shown := entries[1:])  # the first may be truncated
-    entries = [*_parse(damaged_log.lines(containers, name, None), name)]
+    entries = [*_parse(damaged_log.read_lines(containers, name, None), name)]
     yield from reversed(entries[: len(entries) - len(shown)])
 
 
@@ -135,8 +143,11 @@ def _parse(lines: Iterable[str], name: str) -> Iterator[LogLine]:
     return log.parse(lines, name)
 
 
-def _following(logs: Mapping[str, "Containers"], after: datetime | None) -> Iterator[LogLine]:
-    """Follow each container in its own daemon thread, because each log stream blocks."""
+def _follow_logs(logs: Mapping[str, "Containers"], after: datetime | None) -> Iterator[LogLine]:
+    """Yield new log entries as they arrive.
+
+    Each container has its own daemon thread, because each log stream blocks.
+    """
     lines: queue.SimpleQueue[tuple[str, str]] = queue.SimpleQueue()
 
     def read(name: str) -> None:

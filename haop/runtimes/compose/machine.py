@@ -1,4 +1,4 @@
-"""Whether this machine and its Docker engine let a cluster have a home: see `haop.project.placement`."""
+"""Checks whether this machine and its Docker allow a state directory: see `haop.project.placement`."""
 
 import os
 import platform
@@ -14,11 +14,14 @@ from haop.project.placement import DEFAULT_SOCKET, Placement
 
 
 def examine(project: Project) -> Placement:
-    """The best placement. While Docker does not answer, it is the one that the project has."""
+    """Return where this machine lets a cluster keep its state and run its guard.
+
+    While Docker does not answer, that is the project's current placement.
+    """
     from haop.docker import engine  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     if sys.platform != "linux":
-        return _without_home("Docker runs in a virtual machine")
+        return _without_state_directory("Docker runs in a virtual machine")
     try:
         with closing(engine.connect()) as client, engine.translate_errors("examine Docker"):
             facts = {**client.info(), "Components": client.version().get("Components", ())}
@@ -26,18 +29,21 @@ def examine(project: Project) -> Placement:
     except HaopError:
         return project.placement
     if not socket:
-        return _without_home("Docker is not reached through a socket")
-    if project.records == project.state:  # a home that exists stays
-        reason = obstacle(facts) or _without_access(Path(socket))
+        return _without_state_directory("Docker is not reached through a socket")
+    if project.records == project.state:  # a state directory that exists stays
+        reason = obstacle(facts) or _access_problem(Path(socket))
         if reason or not project.home:
-            return _without_home(reason or "CLUSTER_ID in .env cannot be the name of a folder")
+            return _without_state_directory(reason or "CLUSTER_ID in .env cannot be the name of a folder")
     with suppress(OSError):
         socket = DEFAULT_SOCKET if Path(socket).samefile(DEFAULT_SOCKET) else socket
     return Placement(socket=socket, is_cgroupfs=facts.get("CgroupDriver") == "cgroupfs")
 
 
 def obstacle(facts: Mapping[str, Any]) -> str | None:
-    """Why containers cannot share a folder and locks with haop's commands, by what `docker info` says."""
+    """Return why containers cannot share a folder and locks with haop's commands; None if they can.
+
+    `facts` is the output of `docker info`.
+    """
     options = {option.partition(",")[0] for option in facts.get("SecurityOptions") or ()}
     # All distributions of WSL 2 have one kernel, but each has its own files and processes.
     is_desktop = str(facts.get("OperatingSystem")).startswith(("Docker Desktop", "Rancher Desktop"))
@@ -50,12 +56,15 @@ def obstacle(facts: Mapping[str, Any]) -> str | None:
     return next((reason for reason, applies in reasons.items() if applies), None)
 
 
-def _without_access(socket: Path) -> str | None:
-    """The homes are open to the socket's group, but know nothing of access control lists."""
+def _access_problem(socket: Path) -> str | None:
+    """Return why the current user could not enter a state directory; None if the user can.
+
+    State directories are open to the socket's group, but know nothing of access control lists.
+    """
     status = socket.stat()
     is_member = status.st_gid in {os.getegid(), *os.getgroups()} and status.st_mode & 0o020
     return None if os.geteuid() == 0 or is_member or status.st_mode & 0o002 else f"you are not in the group of {socket}"
 
 
-def _without_home(reason: str) -> Placement:
+def _without_state_directory(reason: str) -> Placement:
     return Placement(no_home=reason, no_service=reason)

@@ -48,8 +48,8 @@ class PullFailed(Refused):
     """An image cannot be fetched from its registry."""
 
 
-def published(spec: ClusterSpec) -> dict[str, int]:
-    """The published port of every service that has one."""
+def published_ports(spec: ClusterSpec) -> dict[str, int]:
+    """Return the published port of every service that has one."""
     sidecars = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.guest_of}
     return {node.name: node.port for node in spec.nodes} | sidecars
 
@@ -80,19 +80,19 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
         check_adopted(containers.client, name, volume)
     check_image(spec, containers)
     check_running(spec, containers)
-    for name, port in published(spec).items():
+    for name, port in published_ports(spec).items():
         _check_port(containers, name, port)
     if spec.parameters and not _accepts_settings(spec, containers, settings):
         check_settings(containers, node_image(spec), settings)
 
 
-def hash_of(container: Mapping[str, Any]) -> str:
-    """The hash of the configuration from which a container was created."""
+def config_hash(container: Mapping[str, Any]) -> str:
+    """Return the hash of the configuration from which a container was created."""
     return str(container["Config"]["Labels"].get("com.docker.compose.config-hash"))
 
 
 def origin_of(container: Mapping[str, Any]) -> str | None:
-    """The project's folder from which a container was created."""
+    """Return the project folder from which a container was created; None if it has no such label."""
     stack = container["Config"]["Labels"].get("com.docker.compose.project.working_dir")
     return str(PurePosixPath(stack).parent) if stack else None
 
@@ -124,8 +124,11 @@ def check_data(
             )
 
 
-def explained(error: HaopError, images: Sequence[str]) -> HaopError:
-    """Turns an error of `docker compose` into one with a hint; `images` are the missing images."""
+def explain_error(error: HaopError, images: Sequence[str]) -> HaopError:
+    """Return an error of `docker compose` with a clearer message and a hint, if its cause is known.
+
+    `images` are the missing images.
+    """
     text = error.output
     if not images:
         return error if "no space left" not in text.lower() else HaopError(f"No space left on device: {error.message}")
@@ -185,7 +188,10 @@ def _check_port(containers: "Containers", name: str, port: int) -> None:
 
 
 def _accepts_settings(spec: ClusterSpec, containers: "Containers", settings: str) -> bool:
-    """Whether a running node with the wanted image accepts them. It spares `check_settings` and its container."""
+    """Return whether a running node with the desired image accepts the PostgreSQL settings.
+
+    This spares `check_settings` and its container.
+    """
     image = containers.image_id(node_image(spec))
     for node in spec.nodes:
         found = containers.inspect(node.name)
@@ -256,7 +262,7 @@ def check_base(spec: ClusterSpec, containers: "Containers") -> None:
 
 
 def obstacle(output: str) -> str | None:
-    """Why Patroni cannot run in a Debian or Ubuntu image, given the output of `_BASE`; None if it can."""
+    """Return why Patroni cannot run in a Debian or Ubuntu image, given the output of `_BASE`; None if it can."""
     found = dict(line.partition("=")[::2] for line in output.splitlines())
     if python := re.fullmatch(r"Python (\d+)\.(\d+).*", found["python"]):
         if (int(python[1]), int(python[2])) < _PYTHON:
@@ -267,7 +273,9 @@ def obstacle(output: str) -> str | None:
 
 
 def check_running(spec: ClusterSpec, containers: "Containers") -> None:
-    """Refuse a version whose data directory is not that of the running nodes: haop would not find their files.
+    """Refuse a major version in `haop.toml` that does not fit the data directories of the running nodes.
+
+    haop would not find their files.
 
     Raises:
         Refused: names the node.
@@ -277,7 +285,7 @@ def check_running(spec: ClusterSpec, containers: "Containers") -> None:
         if not (found := containers.inspect(node.name)) or not found["State"]["Running"]:
             continue
         data = dict(entry.partition("=")[::2] for entry in found["Config"]["Env"])["PGDATA"]
-        _check_data(spec, containers, node.name, PurePosixPath(data))
+        _check_data_version(spec, containers, node.name, PurePosixPath(data))
         if PurePosixPath(data).parent != wanted:
             raise Refused(
                 f"{node.name} runs with its data in {data}; with postgres = {spec.postgres} they are in {wanted}",
@@ -286,16 +294,16 @@ def check_running(spec: ClusterSpec, containers: "Containers") -> None:
 
 
 def relocate_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath, step: Step) -> None:
-    """Refuse data of another major version in a stopped node's volume; move those of this version to `data`.
+    """Move a stopped node's data directory to `data` within its volume; refuse data of another major version.
 
-    They are in another version's folder if the cluster was created while `postgres` did not match the image.
+    The data are in another version's folder if the cluster was created while `postgres` did not match the image.
 
     Raises:
         Refused: names the volume.
     """
     if not (location := find_data(spec, containers, name, data)):
         return
-    if _check_data(spec, containers, name, location) and location != data:
+    if _check_data_version(spec, containers, name, location) and location != data:
         from haop.docker.helpers import run_isolated  # noqa: PLC0415 - imports Docker's library, which is slow
 
         with step(f"move the data of {name} from {location} to {data}, in the same volume") as report:
@@ -312,7 +320,7 @@ def relocate_data(spec: ClusterSpec, containers: "Containers", name: str, data: 
                 pass
 
 
-def _check_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> bool:
+def _check_data_version(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> bool:
     """Refuse a data directory of another major version. Returns whether it states its version."""
     version = (containers.files.read(name, data / "PG_VERSION") or b"").decode(errors="replace").strip()
     if version and version != str(spec.postgres):
@@ -326,7 +334,7 @@ def _check_data(spec: ClusterSpec, containers: "Containers", name: str, data: Pu
 
 
 def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
-    """The data directory in a node's volume, in the folder of any version; None if the volume has none."""
+    """Return the data directory in a node's volume, in the folder of any version; None if the volume has none."""
     mount = PurePosixPath(layout(spec.postgres).mount)
     layouts = (layout(version, adopted=bool(spec.application.volumes)) for version in POSTGRES_VERSIONS)
     locations = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))

@@ -92,11 +92,11 @@ class ContainerNetworks:
 
     @property
     def names(self) -> tuple[str, str]:
-        """The network of the applications and that of replication."""
+        """The names of the applications' network and of the replication network."""
         return self._stack, self._replication
 
     def missing(self, container: Mapping[str, Any]) -> Sequence[str]:
-        """The networks that a node is not connected to, but should be."""
+        """Return the networks that a node is not connected to, but should be."""
         attached = container["NetworkSettings"]["Networks"]
         return [network for network in self.names if network not in attached]
 
@@ -107,7 +107,7 @@ class ContainerNetworks:
             self._containers.disconnect(name, network)
 
     def reconnect(self, name: str) -> None:
-        """Connect a node to both networks; Docker has lost its names there."""
+        """Connect a node to all its networks again, with the aliases that Docker has lost."""
         found = self._containers.inspect(name)
         if found:
             for network in self.missing(found):
@@ -115,7 +115,10 @@ class ContainerNetworks:
         self.join_others(name)
 
     def join_others(self, name: str) -> None:
-        """Connect a node to the other projects' networks. It could not start with one that was removed meanwhile."""
+        """Connect a node to the networks of other Compose projects, and disconnect it from removed ones.
+
+        The node could not start with a network that was removed.
+        """
         joined = self._joined(name)
         if not self._containers.inspect(name):
             return
@@ -151,12 +154,12 @@ class ComposeRuntime(Runtime):
 
     @property
     def tls(self) -> bool:
-        """True: every build of the official image supports TLS."""
+        """Whether the servers support TLS; every build of the official image does."""
         return True
 
     @property
     def remark(self) -> str | None:
-        """None: `haop status` shows everything."""
+        """The remark for the operator before a start: None, because `haop status` shows everything."""
         return None
 
     @cached_property
@@ -166,15 +169,15 @@ class ComposeRuntime(Runtime):
 
     @property
     def networks(self) -> Sequence[str]:
-        """The networks of the container: Docker chooses their addresses."""
+        """The client addresses for `pg_hba.conf`: the container's own networks, whose addresses Docker chooses."""
         return ("samenet",)
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
-        """The published port; for peers a name that exists only on the replication network."""
+        """Return a node's published address; with `peers`, its address on the replication network."""
         return Endpoint(f"{name}.replication", _PORT) if peers else Endpoint(_HOST, self._spec.node(name).port)
 
     def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
-        """compose.yaml and its scripts."""
+        """Return the text of `compose.yaml` and its scripts, by file name."""
         from haop.project import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
 
         environment = {
@@ -193,37 +196,37 @@ class ComposeRuntime(Runtime):
         return rendering.compose(self.stack.project, services(), endpoints, environment)
 
     def begin_check(self) -> None:
-        self.stack.ask_compose()
+        self.stack.begin_version_check()
 
     def check(self, settings: str) -> None:
         """Refuse an unusable Docker, and names, volumes or ports that are in use."""
         from haop.runtimes.compose import preflight  # noqa: PLC0415 - only needed before a start
 
-        version = self.stack.ask_compose()
+        version = self.stack.begin_version_check()
         preflight.check(self.stack.project, self.stack.containers, self.stack.identity, settings)
         version.result()
 
     def check_image(self) -> None:
-        """Also refuses a version that the running containers were not created for."""
+        """Refuse a major version in `haop.toml` that the image or the running containers do not have."""
         preflight.check_image(self._spec, self.stack.containers)
         preflight.check_running(self._spec, self.stack.containers)
 
     def provide(self, services: Mapping[str, Service]) -> None:
-        """Write the bundle that the next `docker compose up` applies."""
+        """Write the bundle of configuration and secrets that the next `docker compose up` applies."""
         bundle.write(self.stack.project, services)
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Pull or build images, create networks, volumes and containers, and apply their files."""
         docker_resources.restore_images(self.stack, services, step)
-        outdated = self.stack.creator.all(services, self._networks.names, step)
+        outdated = self.stack.creator.create_all(services, self._networks.names, step)
         docker_resources.restore_networks(self.stack, services, self._networks.names)
         project_folder.claim(self.stack.project)
         with tolerated("haop status may not name a part that is removed", HaopError, OSError):
-            docker_resources.note(self.stack.project, self.stack.containers)
+            docker_resources.record_in_use(self.stack.project, self.stack.containers)
         return outdated
 
     def missing_parts(self) -> Mapping[str, set[Part]]:
-        return docker_resources.missing(self.stack.project, self.stack.containers, self._networks.names)
+        return docker_resources.find_missing(self.stack.project, self.stack.containers, self._networks.names)
 
     def origins(self) -> Sequence[Path]:
         return self.stack.creator.origins()
@@ -234,7 +237,10 @@ class ComposeRuntime(Runtime):
 
     @contextmanager
     def first_in_hba(self, line: str) -> Iterator[bool]:
-        """If haop is killed meanwhile, the next `haop up` removes the line."""
+        """Put a rule first in the nodes' `pg_hba.conf` while the context is open.
+
+        If haop is killed meanwhile, the next `haop up` removes the line.
+        """
         try:
             self._apply_hba(f"{line}\n")
             yield True
@@ -247,7 +253,7 @@ class ComposeRuntime(Runtime):
             self.stack.containers.execute(name, "sh", "-c", _RELOAD)
 
     def remember(self, name: str) -> None:
-        self.stack.creator.remember(name)
+        self.stack.creator.store_definition(name)
 
     def is_kept(self) -> bool:
         return placeholder_containers.exist(self.stack.containers)
@@ -256,7 +262,7 @@ class ComposeRuntime(Runtime):
         placeholder_containers.remove(self.stack.containers)
 
     def keep_for_start(self) -> None:
-        self.stack.creator.keep()
+        self.stack.creator.start_placeholders()
 
     def needs_restart_for_secrets(self, service: Service) -> bool:
         found = self.stack.containers.inspect(service.name)
@@ -297,7 +303,7 @@ class ComposeRuntime(Runtime):
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """Runs in a temporary container, with the node's volumes and secrets."""
+        """Run a service's script in a temporary container with the node's volumes and secrets; yield its output."""
         is_applied = self.stack.containers.volume_exists(bundle.STACK_VOLUME)  # not by an earlier release
         return scripts.run_isolated(
             self.stack.containers,
@@ -311,7 +317,7 @@ class ComposeRuntime(Runtime):
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
-        """Runs in a temporary container of the nodes' image."""
+        """Run a job on a node's volume in a temporary container of the nodes' image, and yield its output."""
         secrets, files = self._volume(bundle.secrets_volume(node)), self.stack.project.state / "secrets" / node
         is_applied = self.stack.containers.volume_exists(bundle.secrets_volume(node))  # not by an earlier release
         return scripts.run_job(
@@ -336,7 +342,7 @@ class ComposeRuntime(Runtime):
         self.stack.creator.follows_tag = True
 
     def refresh(self, names: Sequence[str]) -> None:
-        """Run the node script in the containers, which copies the secrets again."""
+        """Make the running nodes whose secrets have changed since their start read them again."""
         for name in names:
             found = self.stack.containers.inspect(name)
             state = found["State"] if found else {}
@@ -349,17 +355,21 @@ class ComposeRuntime(Runtime):
                 self.stack.containers.execute(name, "sh", "/etc/haop/node.sh", "secrets", user="root")
 
     def orphans(self) -> Sequence[str]:
-        """Orphaned containers, and orphaned volumes of nodes."""
+        """Return the services that `haop.toml` no longer names, but that still have a container or a volume."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        found = orphans.find(self.stack.containers, self._spec.name) - {"cluster", *self._names(), *self._spec.resting}
+        found = orphans.find(self.stack.containers, self._spec.name) - {
+            "cluster",
+            *self._service_names(),
+            *self._spec.resting,
+        }
         return sorted(name for name in found if not bundle.is_applied_volume(name))
 
     def remove(self, name: str) -> None:
-        """Remove the container, then its volumes."""
+        """Stop a service, and remove its container and its volumes."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        self.stop_keeping()  # keepers hold the volumes
+        self.stop_keeping()  # placeholder containers hold the volumes
         self.stop(name)
         orphans.remove(self.stack.containers, self._spec.name, name)
         one_shot, secrets = self.stack.containers.inspect(bundle.APPLY), bundle.secrets_volume(name)
@@ -368,14 +378,17 @@ class ComposeRuntime(Runtime):
         orphans.remove(self.stack.containers, self._spec.name, secrets)
 
     def state(self, name: str) -> ServiceState:
-        """The state from Docker; for a stopped container also from its volume, and at first from the kernel."""
+        """Return a service's state as Docker reports it.
+
+        The state of a stopped node also comes from its volume, and just after its exit from the kernel.
+        """
         if is_node(self._spec, name) and self.stack.fence.has_just_exited(name):
             with suppress(HaopError):  # its container may have been removed since; Docker is asked below
                 return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
         found = self.stack.containers.inspect(name)
         if found is None and is_node(self._spec, name):
             with tolerated(f"the container of {name} was not created again"):  # `haop up` can pull its image
-                if self.stack.creator.restore_kept(name):
+                if self.stack.creator.recreate_protected(name):
                     found = self.stack.containers.inspect(name)  # only a container gives access to its fence
         if found is None:
             has_volume = self.stack.containers.volume_exists(name)
@@ -406,7 +419,7 @@ class ComposeRuntime(Runtime):
         return self._stopped_state(name, replace(stopped, intruder=intruder)) if is_node(self._spec, name) else stopped
 
     def _stopped_state(self, name: str, known: ServiceState) -> ServiceState:
-        """The state of a node that is not running, completed from its volume."""
+        """Return the state of a node that is not running, completed from its volume."""
         data = preflight.find_data(self._spec, self.stack.containers, name, self.stack.data)
         fenced = self.stack.fence.blocks_primary(name)
         marker = self.stack.fence.read_marker(name) if fenced else ""
@@ -427,7 +440,11 @@ class ComposeRuntime(Runtime):
         marker = self.stack.fence.read_marker(service.name) if is_node(self._spec, service.name) else ""
         if is_node(self._spec, service.name):
             self._networks.join_others(service.name)
-        if marker != fence_marker.FENCED and not fence_marker.is_rebuild(marker) and not _is_kept_running(found):
+        if (
+            marker != fence_marker.FENCED
+            and not fence_marker.is_rebuild(marker)
+            and not _runs_with_restart_policy(found)
+        ):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         try:
             self.stack.containers.start(service.name)
@@ -436,7 +453,10 @@ class ComposeRuntime(Runtime):
             raise
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
-        """PostgreSQL's fast shutdown; a node script that is still cloning or searching for a primary exits at once."""
+        """Stop a service and wait; a node gets PostgreSQL's fast shutdown.
+
+        A node script that is still cloning or searching for a primary exits at once.
+        """
         found = self.stack.containers.inspect(name)
         if found and found["State"]["Running"]:  # also true while Docker waits to restart it
             self.resume(name)
@@ -478,7 +498,7 @@ class ComposeRuntime(Runtime):
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
     ) -> Iterator[LogLine]:
-        """The containers' logs, as long as the containers exist."""
+        """Yield the log entries of the named services whose containers still exist."""
         existing = {name: found for name in names if (found := self.stack.containers.inspect(name))}
         if not newest_first:
             logs = dict.fromkeys(existing, self.stack.containers)
@@ -495,15 +515,20 @@ class ComposeRuntime(Runtime):
         return exits.exits(self.stack.containers, self._spec.name, names, until)
 
     def frozen(self, name: str) -> bool:
-        """Detects `docker pause`."""
+        """Return whether a node's container is frozen, as by `docker pause`."""
         return self.stack.containers.is_frozen(name)
 
     def still_runs(self, name: str) -> bool:
         return self.stack.containers.init_process_runs(name)
 
     def unexpected_exits(self) -> Sequence[LastExit]:
-        """From the containers' last exits; Docker's events are deleted after minutes."""
-        found = [(name, self.stack.containers.inspect(name)) for name in self._names() if not self.state(name).fenced]
+        """Return each unfenced service's last exit, if it was unexpected.
+
+        The containers are asked, because Docker's events are deleted after minutes.
+        """
+        found = [
+            (name, self.stack.containers.inspect(name)) for name in self._service_names() if not self.state(name).fenced
+        ]
         return [
             last for name, container in found if container and (last := container_logs.unexpected_exit(name, container))
         ]
@@ -511,28 +536,31 @@ class ComposeRuntime(Runtime):
     def psql_in_container(
         self, name: str, arguments: Sequence[str], *, superuser: bool, terminal: bool
     ) -> tuple[str, ...]:
-        """Through `docker exec`; the script uses the passwords in the container."""
+        """Return the `docker exec` command that runs psql in a node's container, with the passwords there."""
         if self.state(name).state is not State.RUNNING:
             raise HaopError(f"{name} is not running", hint="haop status")
         container, admin = self.stack.containers.id(name), self.stack.project.secrets(exposed=True).admin_user
         return _psql_argv(container, admin, self._spec, arguments, superuser=superuser, terminal=terminal)
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
-        """Remove containers and networks; with `volumes`, the volumes and the home. Needs no file of `stack/`."""
+        """Remove containers and networks; with `volumes`, also the volumes and the state directory.
+
+        Needs no file of `stack/`.
+        """
         from haop.docker import file_workers, helpers, orphans  # noqa: PLC0415 - takes 150 ms
 
         containers = self.stack.containers
         containers.check_all()
         if not volumes:
             existing = [node.name for node in self._spec.nodes if self.stack.containers.inspect(node.name)]
-            self.stack.creator.require_nothing_outside(existing)
+            self.stack.creator.require_data_in_volumes(existing)
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
         self.stop_keeping()  # first: a concurrent `haop status` would create the nodes again
-        docker_resources.forget(self.stack.project)
-        names = {*self._names(), *self._spec.resting, *orphans.internal(containers)}
+        docker_resources.delete_record(self.stack.project)
+        names = {*self._service_names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
-            containers.remove(name)  # without the network a guest could never start again
+            containers.remove(name)  # without the network an adopted service could never start again
         file_workers.remove_all(containers)
         networks = list(self._networks.names)
         if self._spec.application.shares_machine and not volumes:
@@ -548,11 +576,11 @@ class ComposeRuntime(Runtime):
                 helpers.remove_volume(containers, self._spec.application.endpoint_volume)
             applied.delete(self.stack.project)
 
-    def _names(self) -> Sequence[str]:
+    def _service_names(self) -> Sequence[str]:
         return [node.name for node in self._spec.nodes] + list(self._spec.sidecars)
 
     def _problem(self, name: str, found: Mapping[str, Any]) -> tuple[Problem | None, str | None]:
-        """The problem of a running container, and its details."""
+        """Return the problem of a running container, and its details."""
         if found["State"]["OOMKilled"]:
             return Problem.OUT_OF_MEMORY, Problem.OUT_OF_MEMORY
         if is_node(self._spec, name):
@@ -571,7 +599,10 @@ class ComposeRuntime(Runtime):
 
 
 def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
-    """The project folder of a container, and whether secrets are missing there, which an earlier release mounted."""
+    """Return a container's project folder, and whether secret files that it mounts from there are missing.
+
+    Only containers of an earlier release mount such files.
+    """
     secrets = [Path(mount["Source"]) for mount in found["Mounts"] if mount["Destination"].startswith("/run/secrets/")]
     return preflight.origin_of(found), not all(os.path.exists(path) for path in secrets)  # noqa: PTH110 - it never raises
 
@@ -579,7 +610,10 @@ def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
 def _psql_argv(
     container: str, admin: str, spec: ClusterSpec, arguments: Sequence[str], *, superuser: bool, terminal: bool
 ) -> tuple[str, ...]:
-    """The command that runs psql as the superuser or the owner, on 127.0.0.1, which the server's certificate names."""
+    """Return the command that runs psql in a container as the superuser or the owner.
+
+    It connects to 127.0.0.1, which the server's certificate names.
+    """
     settings = session.psql_settings(superuser=superuser, public=spec.compatibility.psql_superuser, login=admin)
     environment = {
         "HAOP_SECRETS": _SECRETS,
@@ -608,8 +642,11 @@ def _psql_argv(
     )
 
 
-def _is_kept_running(found: Mapping[str, Any] | None) -> bool:
-    """Whether a container runs, and has its restart policy: Docker is slow to update one that runs."""
+def _runs_with_restart_policy(found: Mapping[str, Any] | None) -> bool:
+    """Return whether a container runs with the restart policy "unless-stopped".
+
+    Docker is slow to update a running container.
+    """
     if not found or found["State"]["Status"] != "running":
         return False
     return bool(found["HostConfig"]["RestartPolicy"]["Name"] == "unless-stopped")

@@ -48,7 +48,9 @@ def run_isolated(
     platform: str | None,
     writable: Mapping[str, str] | None = None,
 ) -> Generator[bytes, None, None]:
-    """Implements `Runtime.run_isolated` with a temporary container, which is removed when the generator is closed.
+    """Run a service's script in a temporary container without a network, and yield its output.
+
+    The container is removed when the generator is closed.
 
     Args:
         containers: the stack's containers.
@@ -58,8 +60,8 @@ def run_isolated(
         data: the data directory of a node.
         node: put `HAOP_PLACE` next to this node's data directory; the service's name: use its container's mounts.
         folders: the mounts with the script and the passwords, from source to target.
-        platform: that of the nodes.
-        writable: a mount that has the place of `data`, in place of a node's volume.
+        platform: the platform of the nodes' image.
+        writable: a mount that contains the path `data`, instead of a node's volume.
     """
     from haop.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - the same
@@ -94,7 +96,9 @@ def run_job(
     secrets: Mapping[str, str],
     shared: str | None,
 ) -> Generator[bytes, None, None]:
-    """Implements `Runtime.run_job`. The node's volume has the same path there with every image.
+    """Run a job in a temporary container that mounts a node's volume, and yield its output.
+
+    The volume has the same path there with every image.
 
     Args:
         containers: the containers of the node's machine.

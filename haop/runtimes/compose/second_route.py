@@ -20,7 +20,9 @@ if timeout 2 psql -Xqw -d "$server passfile=$HAOP_SECRETS/passfile" -c '' ||
 
 
 def accepts_session(containers: Containers, network: str, name: str, host: str, others: Sequence[str]) -> bool:
-    """Whether the node answers on that network, under the name `host` of its certificate.
+    """Return whether a node accepts a PostgreSQL session on a Docker network.
+
+    `host` is the node's name in its certificate.
 
     Another node asks, so that a cut network shows; the node itself only if none can.
 
@@ -53,7 +55,7 @@ def accepts_session(containers: Containers, network: str, name: str, host: str, 
 
 
 def _address(containers: Containers, network: str, name: str) -> str | None:
-    """None if the container is stopped, paused or disconnected."""
+    """Return a container's IP address on a network; None if it is stopped, paused or disconnected."""
     found = containers.inspect(name)
     if not found or found["State"]["Status"] != "running":
         return None

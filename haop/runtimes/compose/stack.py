@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 _SECRETS = PurePosixPath("/run/secrets")
-_KEPT = "guard/kept.json"  # among the records: the definitions of the services, valid while keepers exist
+_KEPT = "guard/kept.json"  # among the records: the definitions of the services, valid while placeholders exist
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
 
 
@@ -58,7 +58,7 @@ class ContainerCreator:
         self._cluster = cluster
         self.follows_tag = False  # only for `haop upgrade`, which has compared the collations
 
-    def all(self, services: Mapping[str, Service], networks: Sequence[str], step: Step) -> Sequence[str]:
+    def create_all(self, services: Mapping[str, Service], networks: Sequence[str], step: Step) -> Sequence[str]:
         """Create missing containers, recreate outdated stopped ones, and apply the bundle.
 
         Returns:
@@ -72,7 +72,7 @@ class ContainerCreator:
         for found in (found for name, found in existing.items() if is_node(self._spec, name)):
             images.recover(self._containers, images.name_of(found["Config"]), found["Image"])  # else Compose would pull
         hashes = self._compose.hashes() if existing else {}
-        outdated = [name for name, found in existing.items() if preflight.hash_of(found) != hashes.get(name)]
+        outdated = [name for name, found in existing.items() if preflight.config_hash(found) != hashes.get(name)]
         if self.follows_tag:
             tag = node_image(self._spec)
             tagged = self._containers.image_id(tag)
@@ -88,7 +88,7 @@ class ContainerCreator:
         if not (is_applied := self._is_applied()):
             self._containers.remove(APPLY)  # it applies only once
         if due:
-            self.require_nothing_outside([name for name in due if name in existing])
+            self.require_data_in_volumes([name for name in due if name in existing])
             absent = self._missing_images()
             pull = f"pull {', '.join(absent)}; " if absent else ""
             with step(f"{pull}create containers") as report:
@@ -121,7 +121,10 @@ class ContainerCreator:
         self._apply()
 
     def _is_applied(self) -> bool:
-        """Whether the one-shot service has applied this bundle, from this folder, and its home is still there."""
+        """Return whether the one-shot service has applied the current bundle from this project folder.
+
+        False also if the state directory is gone.
+        """
         found, project = self._containers.inspect(APPLY), self._project
         return bool(
             found
@@ -132,22 +135,24 @@ class ContainerCreator:
         )
 
     def _apply(self) -> None:
-        """Run the one-shot service. If it has created the home, move the records there, with this command's locks.
+        """Run the one-shot service that copies the bundle into the volumes.
+
+        If it has created the state directory, move the records there, with this command's locks.
 
         Raises:
-            NotPlaced: Docker cannot create a home, or this machine does not see it.
+            NotPlaced: Docker cannot create a state directory, or this machine does not see it.
         """
         project, containers = self._project, self._containers
         if not containers.inspect(APPLY):
             self._up(APPLY, report=_ignore_progress)
         if not project.placement.no_home and project.records == project.state:
             with guard_hold.hold(project):
-                guard_hold.end_guard(project)  # its lock cannot move to the home, so a second guard would start
+                guard_hold.end_guard(project)  # its lock cannot move with the records, so a second guard would start
         try:
             containers.start(APPLY)
         except HaopError as error:
             if str(HOMES) in error.output:
-                raise _without_home(f"Docker cannot create {HOMES}") from error
+                raise _no_state_directory_error(f"Docker cannot create {HOMES}") from error
             raise
         if containers.wait(APPLY):
             reason = " / ".join(containers.log(APPLY, None, follow=False, last=3))
@@ -155,7 +160,7 @@ class ContainerCreator:
                 f"cannot apply the configuration: {reason}", hint=Hint("remove the cause, then: haop up", "up")
             )
         if not project.placement.no_home and project.records == project.state:
-            raise _without_home(f"this machine and Docker do not have the same {HOMES}")
+            raise _no_state_directory_error(f"this machine and Docker do not have the same {HOMES}")
         if copy := mirror.of(project.records):
             copy.catch_up()  # the volume may be new
         state_volume.complete_refill(project)
@@ -164,7 +169,7 @@ class ContainerCreator:
         migration.gather(project)
         applied.publish_configuration(project)
 
-    def require_nothing_outside(self, names: Iterable[str]) -> None:
+    def require_data_in_volumes(self, names: Iterable[str]) -> None:
         """Refuse to remove or recreate containers that have data outside their volume: it would be deleted.
 
         Raises:
@@ -185,10 +190,13 @@ class ContainerCreator:
                     )
 
     def ensure(self, name: str) -> None:
-        """Create the container if it is missing; with the applied copy, as the guard has last seen it."""
+        """Create a service's container if it is missing.
+
+        With the applied configuration, it is created as the guard has last seen it.
+        """
         if self._containers.inspect(name) is not None or name in self._spec.application.sidecars:
             return
-        if self.restore_kept(name):
+        if self.recreate_protected(name):
             return
         project = self._project
         is_known = self._definition(name).exists() and not guard_hold.down_since(project)
@@ -199,9 +207,13 @@ class ContainerCreator:
         else:
             raise HaopError(f"{name} has no container", hint=only_up("create it"))
 
-    def keep(self) -> None:
-        """Start keepers for all services but the guard, which keeps running, and the guests."""
-        spec, known = self._spec, self._kept()
+    def start_placeholders(self) -> None:
+        """Start the placeholder containers that protect the services' Docker resources from a prune.
+
+        The guard, which keeps running, and adopted services need none. The definitions of the other services'
+        containers are stored.
+        """
+        spec, known = self._spec, self._protected_definitions()
         sidecars = [name for name, each in spec.sidecars.items() if not (each.is_guard or each.guest_of)]
         services = {}
         for name in (*(node.name for node in spec.nodes), *sidecars):
@@ -214,21 +226,28 @@ class ContainerCreator:
         state_file.replace(self._project.records / _KEPT, json.dumps(services), mode=0o600)
         placeholder_containers.start(self._containers, services, [spec.application.endpoint_volume])
 
-    def restore_kept(self, name: str) -> bool:
-        """Create a missing container as it was when the keepers started; returns whether they keep it."""
-        if not (definition := self._kept().get(name)):
+    def recreate_protected(self, name: str) -> bool:
+        """Recreate a missing container that placeholder containers protect; return whether they protect it.
+
+        It gets the definition that it had when the placeholders started.
+        """
+        if not (definition := self._protected_definitions().get(name)):
             return False
         self._create_from(name, definition)
         return True
 
-    def _kept(self) -> dict[str, dict[str, Any]]:
+    def _protected_definitions(self) -> dict[str, dict[str, Any]]:
         path = self._project.records / _KEPT
         if path.exists() and placeholder_containers.exist(self._containers):
             return dict(json.loads(path.read_bytes()))
         return {}
 
     def _create_from(self, name: str, definition: Mapping[str, Any]) -> None:
-        """If its image is gone, it gets the one that has the name, as a plain container would; but not unnoticed."""
+        """Create a container from a stored definition.
+
+        If its image is gone, it gets the image that now has that name, as a plain container would; for a node, haop
+        warns of that.
+        """
         if same := definitions.image(self._containers, definition):
             definitions.create(self._containers, name, definition, same)
             return
@@ -240,15 +259,21 @@ class ContainerCreator:
             _LOG.warning("%s: %s", name, detail)
             record(self._project, "other image", detail, node=name)
 
-    def remember(self, name: str) -> None:
-        """Store the definition of a container for `ensure`; only once, because a drill may disconnect it later."""
+    def store_definition(self, name: str) -> None:
+        """Store a container's definition, so that it can be created again after a removal.
+
+        It is stored only once, because a drill may disconnect the container later.
+        """
         path, found = self._definition(name), self._containers.inspect(name)
         stored = json.loads(path.read_bytes()) if path.exists() else {}
         if found and (stored.get("id"), stored.get("image")) != (found["Id"], found["Image"]):
             state_file.replace(path, json.dumps(definitions.of(self._containers, found)), mode=0o600)
 
     def origins(self) -> list[Path]:
-        """The folders of the containers, the oldest first; then those of the stored definitions, which outlast them."""
+        """Return the project folders from which the containers were created, the oldest first.
+
+        The folders in the stored definitions, which outlast the containers, follow.
+        """
         names = [*(node.name for node in self._spec.nodes), APPLY]
         found = sorted(filter(None, map(self._containers.inspect, names)), key=lambda each: each["Created"])
         stored = [json.loads(path.read_bytes()) for path in map(self._definition, names) if path.exists()]
@@ -259,12 +284,15 @@ class ContainerCreator:
         return self._project.records / "guard" / "containers" / f"{name}.json"
 
     def needs_restart_for_secrets(self, service: Service, found: Mapping[str, Any]) -> bool:
-        """Whether a sidecar that reads its secrets only at its start has got newer ones."""
+        """Return whether a sidecar that reads its secrets only at its start has got newer ones."""
         reads_once = not (is_node(self._spec, service.name) or service.reloads or service.supervises)
         return reads_once and self.has_newer_secrets(service.name, found)
 
     def has_newer_secrets(self, name: str, found: Mapping[str, Any]) -> bool:
-        """Whether other secrets were applied since a container started; unknown for one of an earlier release."""
+        """Return whether a container's secrets have changed since it started.
+
+        For a container of an earlier release that is unknown, so any mounted secret counts as changed.
+        """
         if not any(mount["Destination"] == str(_SECRETS) for mount in found["Mounts"]):
             return any(PurePosixPath(mount["Destination"]).parent == _SECRETS for mount in found["Mounts"])
         changed = self._containers.files.modified(name, _SECRETS / bundle.CHANGED)
@@ -286,25 +314,25 @@ class ContainerCreator:
             self._run("up", "--no-start", "--no-recreate", *missing, report=report)
 
     def _build(self, services: Sequence[Service], report: "Callable[[str], None]") -> None:
-        with self._explained():
+        with self._explaining_errors():
             self._compose.build(services, self._containers.has_image, report)
 
     def _run(self, *arguments: str, report: "Callable[[str], None]") -> None:
-        with self._explained():
+        with self._explaining_errors():
             self._compose.run(*arguments, report=report)
 
     @contextmanager
-    def _explained(self) -> Iterator[None]:
+    def _explaining_errors(self) -> Iterator[None]:
 
         try:
             yield
         except HaopError as error:
-            if (explained := preflight.explained(error, self._missing_images())) is error:
+            if (explained := preflight.explain_error(error, self._missing_images())) is error:
                 raise  # an error that is its own cause cannot be reported
             raise explained from error
 
     def _missing_images(self) -> Sequence[str]:
-        """The images that must be pulled; those that are built locally are not among them."""
+        """Return the images that must be pulled; those that are built locally are not among them."""
         due = dict.fromkeys(map(self._image, ("db1", *self._spec.sidecars)))
         return [image for image in due if image and not self._containers.has_image(image)]
 
@@ -312,12 +340,12 @@ class ContainerCreator:
         return node_image(self._spec) if is_node(self._spec, name) else self._spec.sidecars[name].image
 
 
-def _without_home(reason: str) -> NotPlaced:
+def _no_state_directory_error(reason: str) -> NotPlaced:
     return NotPlaced(reason, Placement(no_home=reason, no_service=reason))
 
 
 def _ignore_progress(line: str) -> None:
-    """For a step that is too short to report progress."""
+    """Discard a line of progress, for a step that is too short to report any."""
 
 
 class Stack:
@@ -352,8 +380,11 @@ class Stack:
     def compose(self) -> Compose:
         return Compose(self.project.stack / "compose.yaml", applied.env_path(self.project))
 
-    def ask_compose(self) -> Future[None]:
-        """Ask for its hashes and its version in the background; again only after a refusal. Returns that check."""
+    def begin_version_check(self) -> Future[None]:
+        """Check Compose's version and fetch its configuration hashes in the background; return the version check.
+
+        Both are repeated only after the check has failed.
+        """
         check = self._version_check
         if check is None or (check.done() and check.exception()):
             in_background(self._prepare_hashes, name="hashes")
@@ -361,13 +392,16 @@ class Stack:
         return check
 
     def _prepare_hashes(self) -> None:
-        """The answer counts only while the files stay the same, as they mostly do."""
+        """Fill the cache of Compose's configuration hashes.
+
+        The answer counts only while the files stay the same, as they mostly do.
+        """
         with suppress(HaopError, OSError):  # the next call reports it
             if bundle.is_written(self.project) and not self.project.edits:
                 self.compose.hashes()
 
     def is_running(self, name: str) -> bool:
-        """Whether the container is running, not paused and not waiting for a restart."""
+        """Return whether the container is running, not paused and not waiting for a restart."""
         found = self.containers.inspect(name)
         state = found["State"] if found else {"Running": False}
         return bool(state["Running"] and not state["Restarting"] and not state["Paused"])

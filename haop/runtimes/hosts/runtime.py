@@ -24,7 +24,7 @@ from haop.project import Project, applied, shared_configuration
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
-from haop.runtimes.hosts import deployment, faults, init_scripts, parts, shared_files, ssh, staging
+from haop.runtimes.hosts import deployment, docker_resources, faults, init_scripts, shared_files, ssh, staging
 from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.stack import HostStack, on_each
@@ -189,7 +189,7 @@ class HostsRuntime(Runtime):
         return outdated
 
     def missing_parts(self) -> Mapping[str, set[Part]]:
-        return parts.missing(self._project, self._stacks)
+        return docker_resources.find_missing(self._project, self._stacks)
 
     def share_configuration(self) -> None:
         shared_configuration.write(self._project)

@@ -160,7 +160,7 @@ class HostStack:
 
     def create(self, services: Mapping[str, Service], report: "Callable[[str], None]") -> Sequence[str]:
         """Create missing containers, and recreate outdated stopped ones; returns the outdated ones that are running."""
-        from haop.runtimes.compose.preflight import hash_of  # noqa: PLC0415 - see above
+        from haop.runtimes.compose.preflight import config_hash  # noqa: PLC0415 - see above
 
         self.check_etcd()
         existing = {name: found for name in services if (found := self.containers.inspect(name))}
@@ -168,7 +168,7 @@ class HostStack:
         outdated = [
             name
             for name, found in existing.items()
-            if hash_of(found) != hashes.get(name) or self._has_moved(services[name], found)
+            if config_hash(found) != hashes.get(name) or self._has_moved(services[name], found)
         ]
         running = [name for name in outdated if existing[name]["State"]["Running"]]
         if due := [name for name in services if name not in existing or (name in outdated and name not in running)]:

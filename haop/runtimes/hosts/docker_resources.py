@@ -10,8 +10,11 @@ from haop.runtimes.hosts import deployment
 from haop.runtimes.hosts.stack import HostStack, on_each
 
 
-def missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str, set[Part]]:
-    """By service, on the hosts that answer. Nothing while a command has yet to create the services."""
+def find_missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str, set[Part]]:
+    """Return the removed containers and data volumes on the hosts that answer, by service.
+
+    Returns nothing while a command has yet to create the services.
+    """
     if not deployment.read(project).has_database or replacement.pending(project):
         return {}
     spec, is_down = project.spec, guard_hold.down_since(project)
@@ -26,11 +29,11 @@ def missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str, set[
             if name in with_data and not stack.containers.volume_exists(name):
                 yield Part(Kind.VOLUME, f"{spec.name}_{name}")
 
-    def look(stack: HostStack) -> None:
+    def examine_host(stack: HostStack) -> None:
         for name in services:
-            if spec.host_of(name) == stack.host.name and (parts := set(removed(stack, name))):
-                found[name] = parts
+            if spec.host_of(name) == stack.host.name and (resources := set(removed(stack, name))):
+                found[name] = resources
 
     with suppress(HostUnreachable):
-        on_each(stacks, look)
+        on_each(stacks, examine_host)
     return found
