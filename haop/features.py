@@ -4,6 +4,7 @@ A feature is a package. The core imports these of its modules, if they exist, an
 
 - `config.py`, with `SIDECARS`: its tables of `haop.toml` and their services (`haop.model.config.sidecar.Sidecar`).
 - `feature.py`, with `FEATURE`: its hooks into commands (`haop.cluster.feature.Feature`).
+- `records.py`: the declarations of the files that it stores (`haop.state.record`).
 - `unfinished.py`, with `unfinished()`: its work that can be resumed (`haop.project.unfinished`).
 - `watcher.py`, with `settings()`: what it adds to the watcher of each host.
 """

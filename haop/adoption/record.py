@@ -15,7 +15,8 @@ from haop.model.hint import Hint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.operations.init import Protection
 from haop.project import STATE, records, records_of
-from haop.project.record_file import RecordFile, converted
+from haop.project.record_file import RecordFile
+from haop.state.record import converted
 
 _WITHOUT_IT = "delete it, and write it again from the cluster: haop join"
 

@@ -11,7 +11,7 @@ from haop.cli.dialogue import Terminal
 from haop.cluster import Cluster
 from haop.errors import BadConfiguration, Refused
 from haop.project import Project, load, peek, project_folder, replacement
-from haop.project.record_file import Damaged
+from haop.state.record import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
 DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {

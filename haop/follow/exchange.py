@@ -23,7 +23,7 @@ from haop.postgres.connection import Login
 from haop.project import file_sync_status, pairing, planned_work, running_services
 from haop.project.file_sync_status import FilesReport, FileSyncStatus
 from haop.project.pairing import BOOT_SECONDS, Contact, Pairing, Report, Stage
-from haop.project.record_file import converted
+from haop.state.record import converted
 
 _LOG = logging.getLogger("haop.follow")
 INTERVAL_SECONDS = 2.0

@@ -51,9 +51,9 @@ from haop.project import (
 )
 from haop.project.audit import audited
 from haop.project.pairing import Pairing, Stage
-from haop.project.record_file import converted
 from haop.project.records import is_new_home
 from haop.runtimes.compose import applied_volume, bundle, preflight
+from haop.state.record import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

@@ -4,7 +4,7 @@ import time
 
 from haop.project import Project, pairing
 from haop.project.pairing import BOOT_SECONDS, Stage
-from haop.project.record_file import Damaged
+from haop.state.record import Damaged
 
 _FRESH_SECONDS = 3.0  # a contact that is older was written before a reboot
 

@@ -24,7 +24,7 @@ from haop.model.status import ClusterStatus
 from haop.operations import desired_configuration, lost_state_directory
 from haop.project import losses, pairing, unfinished
 from haop.project.pairing import Contact
-from haop.project.record_file import Damaged
+from haop.state.record import Damaged
 from haop.system.waiting import in_background
 
 _LOG = logging.getLogger(__name__)

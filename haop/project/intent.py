@@ -8,7 +8,8 @@ from dataclasses import dataclass
 
 from haop.model.hint import Hint, only_up
 from haop.project import Project, guard_hold, locks
-from haop.project.record_file import Damaged, RecordFile
+from haop.project.record_file import RecordFile
+from haop.state.record import Damaged
 from haop.system import pids, state_file
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from haop.errors import Refused
 from haop.project import Project, identity, locks, project_folder, records
-from haop.project.record_file import Damaged
+from haop.state.record import Damaged
 
 
 def run(project: Project, own: Path | None = None) -> None:

@@ -21,8 +21,9 @@ from enum import StrEnum
 from pathlib import Path
 
 from haop.project.file_sync_status import FilesReport
-from haop.project.record_file import Damaged, RecordFile
+from haop.project.record_file import RecordFile
 from haop.project.running_services import ServicesReport
+from haop.state.record import Damaged
 from haop.system import mirror, state_file
 from haop.system.files import sync_folder
 

@@ -17,7 +17,8 @@ from haop.errors import BadConfiguration
 from haop.model.hint import Hint
 from haop.project import Project, audit, identity, peek
 from haop.project.names import OWN_FOLDER
-from haop.project.record_file import Damaged, RecordFile
+from haop.project.record_file import RecordFile
+from haop.state.record import Damaged
 from haop.system import pids
 
 

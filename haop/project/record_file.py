@@ -5,7 +5,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
-from haop.errors import Refused
+from haop.state.record import Damaged, converted
 from haop.system import state_file
 
 
@@ -14,10 +14,6 @@ class _Dataclass(Protocol):
 
 
 T = TypeVar("T", bound=_Dataclass)
-
-
-class Damaged(Refused):
-    """A record cannot be read, so haop does not know how far the work has come."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,13 +58,3 @@ class RecordFile(Generic[T]):
         if isinstance(document, list):  # an earlier release wrote only the first field
             document = {next(iter(self.kind.__dataclass_fields__)): document}
         return converted(document, self.kind)
-
-
-def converted(document: object, kind: type[T]) -> T:
-    """The dataclass of a JSON document; raises `ValueError` if it has another shape."""
-    import msgspec  # noqa: PLC0415 - every command looks for records, and most find none
-
-    try:
-        return msgspec.convert(document, kind)
-    except msgspec.ValidationError as error:
-        raise ValueError(error) from error

@@ -12,7 +12,7 @@ from haop.features import modules
 from haop.model.finding import Finding, Severity
 from haop.model.hint import OnlyUp, commands_of, only_up
 from haop.project import Project, intent, locks, moved, replacement
-from haop.project.record_file import Damaged
+from haop.state.record import Damaged
 
 ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})
 

@@ -39,7 +39,7 @@ def test_suspended_writer_neither_blocks_another_nor_loses_its_own_content(tmp_p
 
 def test_next_write_removes_the_temporary_file_of_a_killed_writer(tmp_path, write, monkeypatch):
     path, left = tmp_path / "record.json", []
-    monkeypatch.setattr(os, "fsync", lambda descriptor: left.extend(tmp_path.iterdir()))
+    monkeypatch.setattr(os, "fsync", lambda _: left.extend(tmp_path.iterdir()))
     write(path, "old")
     left[0].write_text("half of a password")
     write(path, "new")

@@ -20,8 +20,8 @@ from haop.follow.application.service_images import ServiceImages, services_of
 from haop.follow.config import link_of
 from haop.project import Project, running_services
 from haop.project.pairing import Pairing, Stage
-from haop.project.record_file import converted
 from haop.project.running_services import RunningService, ServicesReport
+from haop.state.record import converted
 
 _ANSWER_SECONDS = 20.0
 

@@ -26,7 +26,7 @@ from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.project import Project, pairing, records_of, toml_text
-from haop.project.record_file import converted
+from haop.state.record import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 

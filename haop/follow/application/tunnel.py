@@ -14,7 +14,7 @@ from haop.follow.application.protocol import BEAT_SECONDS, SILENT_SECONDS, Serve
 from haop.follow.relay import CHUNK, relay
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.service import Endpoint
-from haop.project.record_file import converted
+from haop.state.record import converted
 from haop.system.waiting import meanwhile
 
 
