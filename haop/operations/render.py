@@ -18,12 +18,12 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations import placement
 from haop.project import Project, actor, applied, rendering
+from haop.state.core.configuration import EDITED_STACK, RENDERED_DIGESTS
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 
 _LOG = logging.getLogger(__name__)
-_MANIFEST = "rendered.json"
 
 _PROGRAMS_FILE = "programs.json"
 _DUMP_BYTES = 2**24  # larger files are dumps: compared by size and time only, because reading them takes long
@@ -105,7 +105,7 @@ def write_stack(cluster: Cluster, progress: Progress, *, is_urgent: bool = False
     project, files = cluster.project, cluster.stack()
     if (project.is_applied or is_urgent) and (names := edited(project, compare(project, files))):
         state_file.make_folder(project.state)
-        kept = Path(tempfile.mkdtemp(prefix="edited-", dir=project.state))
+        kept = Path(tempfile.mkdtemp(prefix=EDITED_STACK.named("").name, dir=project.state))
         with progress.step(f"move the edited {summary(names)} from stack/ to {kept.relative_to(project.root)}"):
             for name in names:
                 state_file.replace(kept / name, (project.stack / name).read_bytes())
@@ -135,7 +135,7 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
             state_file.replace(project.stack / name, files[name], mode=mode, durable=False)
     # Also without a change: a checkout may have brought the files.
     if (digests := {name: _digest(text) for name, text in files.items()}) != _manifest(project):
-        state_file.replace(project.state / _MANIFEST, json.dumps(digests))
+        RENDERED_DIGESTS.write(project, digests)
     if changes.stale:
         project.record("render", "done", at=SYSTEM_CLOCK.now(), detail=summary(changes.diffs))
     return changes
@@ -149,7 +149,7 @@ def update(project: Project, name: str, text: str) -> None:
     """
     others = _manifest(project)
     write(project, {name: text})
-    state_file.replace(project.state / _MANIFEST, json.dumps(others | {name: _digest(text)}))
+    RENDERED_DIGESTS.write(project, others | {name: _digest(text)})
 
 
 def summary(names: Collection[str]) -> str:
@@ -190,10 +190,7 @@ def remember_programs(project: Project) -> None:
 
 
 def _manifest(project: Project) -> dict[str, str]:
-    try:
-        return dict(json.loads((project.state / _MANIFEST).read_text(encoding="utf-8")))
-    except (OSError, ValueError):
-        return {}
+    return RENDERED_DIGESTS.read_if_intact(project) or {}
 
 
 def _read(path: Path) -> str | None:
