@@ -5,7 +5,6 @@ Also records the programs that haop.toml names, so that `haop up` can report a c
 
 import difflib
 import hashlib
-import json
 import logging
 import os
 import tempfile
@@ -18,14 +17,13 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.operations import placement
 from haop.project import Project, actor, applied, rendering
-from haop.state.core.configuration import EDITED_STACK, RENDERED_DIGESTS
+from haop.state.core.configuration import EDITED_STACK, PROGRAMS, RENDERED_DIGESTS, Programs
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 
 _LOG = logging.getLogger(__name__)
 
-_PROGRAMS_FILE = "programs.json"
 _DUMP_BYTES = 2**24  # larger files are dumps: compared by size and time only, because reading them takes long
 # PostgreSQL settings that name a program or a library.
 _PROGRAM_SETTINGS = (
@@ -169,11 +167,9 @@ def summary(names: Collection[str]) -> str:
 
 def changed_programs(project: Project) -> tuple[str, ...]:
     """The programs that have changed since the last `haop up`, a line for each; none if there was no `haop up`."""
-    try:
-        record = json.loads((project.state / _PROGRAMS_FILE).read_text(encoding="utf-8"))
-        before, by, at = dict(record["programs"]), str(record["by"]), str(record["at"])
-    except (OSError, ValueError, KeyError, TypeError):
+    if not (last := PROGRAMS.read_if_intact(project)):
         return ()
+    before, by, at = dict(last.programs), last.by, last.at
     now = dict(_programs(project))
     differing = [key for key in (before | now) if before.get(key) != now.get(key)]
     return tuple(
@@ -185,8 +181,7 @@ def changed_programs(project: Project) -> tuple[str, ...]:
 def remember_programs(project: Project) -> None:
     """Record the current programs, for the next call of `changed_programs`."""
     at = SYSTEM_CLOCK.now().astimezone().strftime("%Y-%m-%d %H:%M")
-    record = {"by": actor(), "at": at, "programs": dict(_programs(project))}
-    state_file.write(project.state / _PROGRAMS_FILE, json.dumps(record), durable=False)
+    PROGRAMS.write(project, Programs(actor(), at, dict(_programs(project))))
 
 
 def _manifest(project: Project) -> dict[str, str]:

@@ -1,5 +1,8 @@
 """The records of a cluster's configuration: what is rendered, staged and applied, and from which project folder."""
 
+from collections.abc import Mapping
+from dataclasses import dataclass
+
 from haop.state.record import Deleted, Entry, Kind, Location, Record
 
 RENDERED_DIGESTS = Record(
@@ -14,4 +17,23 @@ EDITED_STACK = Entry(
     kind=Kind.TREE,
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Programs:
+    """The settings that chose programs at the last `haop up`, with its user and its local time."""
+
+    by: str
+    at: str
+    programs: Mapping[str, str]
+
+
+PROGRAMS = Record(
+    "programs.json",
+    Programs,
+    about="The images and programs of the last `haop up`, so that the next one can name a change.",
+    location=Location.PROJECT,
+    durable=False,
+    reserved=True,
 )
