@@ -1,6 +1,5 @@
 """The recent history of disks and counters, for findings that need a rate. Only `sample` writes it."""
 
-import json
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -15,11 +14,10 @@ from haop.model.service import DiskFacts
 from haop.postgres import observe, stats
 from haop.postgres.connection import Unanswered, connected
 from haop.project import Project
-from haop.system import state_file
+from haop.state.core.operations import TRENDS
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 INTERVAL_SECONDS = 60.0
-_FILE = "trends.json"
 _FRESH_SECONDS = 1.5 * INTERVAL_SECONDS
 _KEPT_SECONDS = 6 * 3600.0
 _DENSE_SECONDS, _SPARSE_STEP_SECONDS = 3600.0, 600.0  # of older samples, one in each step is kept
@@ -108,15 +106,10 @@ class History:
 def read(project: Project) -> History:
     """The stored samples; none if the file is missing or damaged."""
     try:
-        samples = [_parsed(each) for each in json.loads((project.records / _FILE).read_bytes())]
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        samples = [_parsed(each) for each in TRENDS.read_if_intact(project) or ()]
+    except (ValueError, TypeError, KeyError, AttributeError):
         samples = []
     return History(samples, SYSTEM_CLOCK.now().timestamp())
-
-
-def forget(project: Project) -> None:
-    """Remove the samples."""
-    (project.records / _FILE).unlink(missing_ok=True)
 
 
 def _parsed(stored: Mapping[str, Any]) -> Sample:
@@ -143,10 +136,10 @@ def sample(cluster: Cluster) -> None:
         counters=counters,
         certificates={name: end.timestamp() for name, end in ends.items() if isinstance(end, datetime)},
     )
-    text = json.dumps([asdict(each) for each in History([*before.samples, new], before.now).thinned()])
+    samples = [asdict(each) for each in History([*before.samples, new], before.now).thinned()]
     with suppress(OSError):
         if cluster.project.records.is_dir():  # a project that was deleted must not come back
-            state_file.replace(cluster.project.records / _FILE, text, durable=False)
+            TRENDS.write(cluster.project, samples)
 
 
 def _counters(cluster: Cluster, name: str) -> Counters | None:

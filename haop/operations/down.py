@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from haop.cluster import Cluster, adopted_volume, trends
+from haop.cluster import Cluster, adopted_volume
 from haop.cluster.feature import features, stop_features
 from haop.errors import Refused
 from haop.model import external_files
@@ -13,6 +13,8 @@ from haop.operations import desired_configuration
 from haop.project import Project, guard_hold, intent, losses, moved, pairing, replacement
 from haop.project.audit import audited
 from haop.project.pairing import Stage
+from haop.state import declarations
+from haop.state.record import Deleted
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -107,7 +109,9 @@ def _forget_data(cluster: Cluster) -> None:
     losses.forget(cluster.project)
     intent.clear(cluster.project)
     replacement.write(cluster.project, None)
-    trends.forget(cluster.project)
+    declarations.delete(cluster.project, Deleted.WITH_DATA)
+    if not cluster.project.spec.application.volumes:
+        declarations.delete(cluster.project, Deleted.WITH_ALL_DATA)
     for feature in features():
         feature.after_deletion(cluster)
 

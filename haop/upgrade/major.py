@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from haop.backup.repository import local_time
-from haop.cluster import Cluster, trends
+from haop.cluster import Cluster
 from haop.cluster.feature import features, planned_stop, prepare_replacement, stop_features
 from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
@@ -23,6 +23,7 @@ from haop.operations.apply import apply
 from haop.postgres import replication
 from haop.project import Project, data_version, guard_hold, replacement
 from haop.project.audit import audited
+from haop.state.core.operations import TRENDS
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -196,7 +197,7 @@ def _configure(cluster: Cluster, primary: str, progress: Progress) -> None:
     """Give `haop.toml`, `stack/` and the primary's container the cluster's programs. No node runs."""
     apply(cluster, progress, {primary: cluster.engine.services()[primary]})
     data_version.remember(cluster.project)
-    trends.forget(cluster.project)
+    TRENDS.remove(cluster.project)
     for feature in features():
         feature.forget_timelines(cluster)
 

@@ -1,0 +1,13 @@
+"""The records of commands: their lock, the audit trail, and the operation in progress."""
+
+from typing import Any
+
+from haop.state.record import Deleted, Record
+
+TRENDS = Record(
+    "trends.json",
+    list[dict[str, Any]],
+    about="Recent samples of disks and counters, for the findings that need a rate.",
+    deleted=Deleted.WITH_DATA,
+    durable=False,
+)
