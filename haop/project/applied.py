@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import TypeAlias
 
 from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, placement, project_folder, records
+from haop.state import declarations
+from haop.state.record import Deleted
 from haop.system import package, state_file
 from haop.system.files import sync_folder
 
@@ -170,4 +172,4 @@ def delete(project: Project) -> None:
     if project.records != project.state:
         records.dissolve(project.records, project.state)
     shutil.rmtree(project.state / records.APPLIED, ignore_errors=True)
-    state_file.remove(project.state / records.DATA_VERSION)
+    declarations.delete(project.state, Deleted.WITH_CONFIGURATION)

@@ -1,15 +1,12 @@
 """The record of the major version of the data. Compose alone can apply a `haop.toml` that names another one."""
 
-from contextlib import suppress
-
-from haop.project import Project, records
-from haop.system import state_file
+from haop.project import Project
+from haop.state.core.configuration import DATA_VERSION
 
 
 def read(project: Project) -> int | None:
-    with suppress(OSError, ValueError):
-        return int((project.records / records.DATA_VERSION).read_bytes())
-    return None
+    """Return the recorded major version of the data, or None if it is unknown."""
+    return DATA_VERSION.read_if_intact(project)
 
 
 def remember(project: Project) -> None:
@@ -17,4 +14,4 @@ def remember(project: Project) -> None:
     if project.spec.hosts:  # another operator may change it
         return
     if read(project) != project.spec.postgres:
-        state_file.replace(project.records / records.DATA_VERSION, str(project.spec.postgres))
+        DATA_VERSION.write(project, project.spec.postgres)

@@ -37,3 +37,4 @@ PROGRAMS = Record(
     durable=False,
     reserved=True,
 )
+DATA_VERSION = Record("data-version", int, about="The major version of the data.", deleted=Deleted.WITH_CONFIGURATION)
