@@ -3,6 +3,7 @@
 The file names are spelled out: they are facts about those releases, whatever today's declarations say.
 """
 
+from collections.abc import Iterable
 from dataclasses import fields, is_dataclass
 from pathlib import Path
 
@@ -23,3 +24,8 @@ def has_gathered_without_marker(state_directory: Path) -> bool:
 def as_object(document: object, kind: type) -> object:
     """Wrap a JSON array into the first field of a dataclass: 0.2.0 stored only that field of `upgrade-minor.json`."""
     return {fields(kind)[0].name: document} if isinstance(document, list) and is_dataclass(kind) else document
+
+
+def was_started_over_hosts(completed_actions: Iterable[str]) -> bool:
+    """Return whether a cluster has data, by its audit trail with the newest action first: 0.1.0 had no `hosts.json`."""
+    return next((each for each in completed_actions if each in {"up", "down --volumes"}), None) == "up"

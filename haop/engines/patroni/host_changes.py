@@ -24,6 +24,7 @@ from haop.model.service import State
 from haop.project.audit import audited
 from haop.runtimes.hosts import deployment
 from haop.runtimes.hosts.stack import FILES
+from haop.state.core.runtimes import DEPLOYED_HOSTS, DeployedHosts
 from haop.system.progress import Progress
 
 _HOSTS = "hosts"  # the key of the deployment in etcd, for other operators
@@ -61,7 +62,7 @@ class HostChanges:
         """Merge the deployment that other operators recorded in etcd into the local record."""
         if text := self._keys.keys.get(_HOSTS):
             own = deployment.read(self._nodes.project)
-            deployment.write(self._nodes.project, deployment.parse(text).with_hosts(own.hosts))
+            deployment.write(self._nodes.project, DEPLOYED_HOSTS.decode(text.encode()).with_hosts(own.hosts))
 
     def run(self, progress: Progress, note: EventCallback) -> None:
         """Switch over if necessary, and stop the moved nodes; `haop up` starts them at their new addresses."""
@@ -177,6 +178,6 @@ def record(nodes: PatroniNodes, *, forget_silent: bool) -> None:
     nodes.hosts.orphan_finder.record_hosts()
     if forget_silent:
         nodes.hosts.orphan_finder.forget_unreachable_hosts()
-    known = deployment.Deployment(deployment.read(nodes.project).hosts, has_database=True)
+    known = DeployedHosts(deployment.read(nodes.project).hosts, has_database=True)
     deployment.write(nodes.project, known)
-    client.put(nodes.voters(), nodes.project.tls, nodes.key(_HOSTS), known.to_json())
+    client.put(nodes.voters(), nodes.project.tls, nodes.key(_HOSTS), DEPLOYED_HOSTS.encode(known).decode())

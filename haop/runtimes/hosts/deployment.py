@@ -1,10 +1,8 @@
 """The hosts on which a cluster was deployed, and the orphans: services that `haop.toml` no longer puts there."""
 
-import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
 from typing import NamedTuple
 
 from haop import features
@@ -13,48 +11,23 @@ from haop.model.config.hosts import TUNNEL, WATCHER, HostSpec
 from haop.project import Project
 from haop.runtimes.hosts import faults
 from haop.runtimes.hosts.stack import HostStack, on_each
-from haop.system import state_file
-
-_FILE = "hosts.json"
-
-
-@dataclass(frozen=True, slots=True)
-class Deployment:
-    """The content of `.haop/hosts.json`."""
-
-    hosts: tuple[HostSpec, ...] = ()  # all that may have a container or a volume of the cluster
-    has_database: bool = False  # the cluster has had a primary since the last `haop down --volumes`
-
-    def to_json(self) -> str:
-        return json.dumps(asdict(self))
-
-    def with_hosts(self, hosts: Iterable[HostSpec]) -> "Deployment":
-        """A copy with these hosts added. They replace entries with the same Docker engine."""
-        return replace(self, hosts=tuple({host.docker: host for host in (*self.hosts, *hosts)}.values()))
-
-    def without(self, hosts: Iterable[HostSpec]) -> "Deployment":
-        gone = set(hosts)
-        return replace(self, hosts=tuple(host for host in self.hosts if host not in gone))
+from haop.state import legacy
+from haop.state.core.runtimes import DEPLOYED_HOSTS, DeployedHosts
 
 
-def parse(text: str) -> Deployment:
-    document = json.loads(text)
-    return Deployment(tuple(HostSpec(**host) for host in document["hosts"]), document["has_database"])
-
-
-def read(project: Project) -> Deployment:
+def read(project: Project) -> DeployedHosts:
     """The recorded deployment. Without the file, the audit trail shows whether a release has started the cluster."""
-    try:
-        return parse((project.state / _FILE).read_text(encoding="utf-8"))
-    except FileNotFoundError:
-        done = (event.action for event in project.newest_events() if event.outcome == "done")
-        return Deployment(has_database=next((each for each in done if each in {"up", "down --volumes"}), None) == "up")
+    return DEPLOYED_HOSTS.read(project) or DeployedHosts(
+        has_database=legacy.was_started_over_hosts(
+            event.action for event in project.newest_events() if event.outcome == "done"
+        )
+    )
 
 
-def write(project: Project, deployment: Deployment) -> None:
+def write(project: Project, deployment: DeployedHosts) -> None:
     """Record the deployment, if it has changed."""
     if deployment != read(project):
-        state_file.replace(project.state / _FILE, deployment.to_json())
+        DEPLOYED_HOSTS.write(project, deployment)
 
 
 class Orphan(NamedTuple):
@@ -105,7 +78,7 @@ class OrphanFinder:
         unreachable = [stack.host for stack in self._former_stacks() if _volumes(stack) is None]
         write(self._project, read(self._project).without(unreachable))
 
-    def _was_moved(self, former: HostSpec, known: Deployment) -> bool:
+    def _was_moved(self, former: HostSpec, known: DeployedHosts) -> bool:
         """Whether a host has a new address: haop has never deployed there, but it has volumes of the cluster."""
         current = self._stacks.get(former.name)
         is_new = current and current.host.docker not in {host.docker for host in known.hosts}

@@ -29,6 +29,7 @@ from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.stack import HostStack, on_each
 from haop.runtimes.names import is_node, service_of
+from haop.state.core.runtimes import DeployedHosts
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -412,7 +413,7 @@ class HostsRuntime(Runtime):
         if volumes and self._spec.application.hosts_endpoint:
             self.guests.delete()
         if volumes and not unreachable:
-            deployment.write(self._project, deployment.Deployment())
+            deployment.write(self._project, DeployedHosts())
             applied.delete(self._project)
         if unreachable:
             what = "nothing was deleted" if volumes else "its nodes may still be running"

@@ -1,0 +1,33 @@
+"""The records of the runtimes: local processes, Compose, and several hosts."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from haop.model.config.hosts import HostSpec
+from haop.model.hint import Hint
+from haop.state.record import Location, Record
+
+
+@dataclass(frozen=True, slots=True)
+class DeployedHosts:
+    """The hosts on which haop has created parts of a cluster."""
+
+    hosts: tuple[HostSpec, ...] = ()  # all that may have a container or a volume of the cluster
+    has_database: bool = False  # the cluster has had a primary since the last `haop down --volumes`
+
+    def with_hosts(self, hosts: Iterable[HostSpec]) -> "DeployedHosts":
+        """A copy with these hosts added. They replace entries with the same Docker engine."""
+        return replace(self, hosts=tuple({host.docker: host for host in (*self.hosts, *hosts)}.values()))
+
+    def without(self, hosts: Iterable[HostSpec]) -> "DeployedHosts":
+        gone = set(hosts)
+        return replace(self, hosts=tuple(host for host in self.hosts if host not in gone))
+
+
+DEPLOYED_HOSTS = Record(
+    "hosts.json",
+    DeployedHosts,
+    about="Over hosts: the hosts that may have containers or volumes of the cluster.",
+    location=Location.PROJECT,
+    repair=Hint("delete it, then: haop up", "up"),
+)
