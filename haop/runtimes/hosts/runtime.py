@@ -29,7 +29,7 @@ from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.stack import HostStack, on_each
 from haop.runtimes.names import is_node, service_of
-from haop.state.core.runtimes import DeployedHosts
+from haop.state.core.runtimes import DeployedHosts, SharedFiles
 
 if TYPE_CHECKING:
     from haop.docker.containers import Containers
@@ -442,9 +442,9 @@ class HostsRuntime(Runtime):
         """Whether an operator has changed `.env` on another machine."""
         return shared_files.is_behind(self._project, self._shared())
 
-    def _shared(self) -> shared_files.Shared | None:
+    def _shared(self) -> SharedFiles | None:
         """The newest `.env` and certificate authority that the hosts have."""
-        found: list[shared_files.Shared] = []
+        found: list[SharedFiles] = []
 
         def fetch(stack: HostStack) -> None:
             found.extend(filter(None, (shared_files.fetch(stack, name) for name in self._nodes_of(stack))))

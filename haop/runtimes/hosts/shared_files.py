@@ -7,31 +7,23 @@ number distinguishes an operator's change from an update that a host has missed.
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from typing import Any
 
 from haop.errors import HaopError, Refused
 from haop.project import ENV, STATE, Project, shared_configuration
 from haop.project import applied as applied_copy
 from haop.runtimes.hosts.stack import FILES, HostStack, packed
+from haop.state.core.runtimes import SHARED_FILES, SharedFiles
 from haop.system import state_file
 
 BEHIND = f"{ENV} was changed on another machine, and the cluster uses that one"
 TAKE_OVER = f"take it over: move {ENV} and {STATE}/tls away, then haop join"
 _NAMES = (ENV, f"{STATE}/tls/ca.crt", f"{STATE}/tls/ca.key")
 _DOCUMENT = "operator.json"
-_KNOWN = "shared.json"  # the version that this project folder last wrote or read
 
 
-@dataclass(frozen=True, slots=True)
-class Shared:
-    """The files, by their paths in the project."""
-
-    version: int
-    files: Mapping[str, str]
-
-
-def fetch(stack: HostStack, node: str) -> Shared | None:
+def fetch(stack: HostStack, node: str) -> SharedFiles | None:
     """The copy that is stored with a node; None if the node has no container yet.
 
     Raises:
@@ -55,7 +47,7 @@ def with_applied_env(project: Project) -> Project:
     return project
 
 
-def write(project: Project, shared: Shared) -> None:
+def write(project: Project, shared: SharedFiles) -> None:
     """Write the files into the project with mode 0600; `.env` last, so that an interrupted run can be repeated.
 
     Raises:
@@ -69,7 +61,7 @@ def write(project: Project, shared: Shared) -> None:
     _remember(project, shared)
 
 
-def resolve_version(project: Project, newest: Shared | None) -> None:
+def resolve_version(project: Project, newest: SharedFiles | None) -> None:
     """Decide which version this folder's files are, before they are written to the hosts.
 
     Args:
@@ -79,7 +71,7 @@ def resolve_version(project: Project, newest: Shared | None) -> None:
     Raises:
         Refused: an operator has changed the files on another machine, and this folder would undo that.
     """
-    own, known = _own(project), _known(project)
+    own, known = _own(project), SHARED_FILES.read(project)
     if newest and newest.files == own:
         # An older file in the folder would otherwise count as a change of the newest one.
         if not project.is_applied or applied_copy.env_path(project) == project.root / ENV:
@@ -88,26 +80,26 @@ def resolve_version(project: Project, newest: Shared | None) -> None:
     if is_behind(project, newest):
         raise Refused(BEHIND, hint=TAKE_OVER)
     if known is None or known.files != own:
-        _remember(project, Shared(known.version + 1 if known else 1, own))
+        _remember(project, SharedFiles(known.version + 1 if known else 1, own))
 
 
-def is_behind(project: Project, newest: Shared | None) -> bool:
+def is_behind(project: Project, newest: SharedFiles | None) -> bool:
     """Whether the hosts have other files than this folder, and it was not this folder that changed."""
     if not newest or newest.files == _own(project):
         return False
-    known = _known(project)
+    known = SHARED_FILES.read(project)
     return known is None or (newest.version >= known.version and newest.files != known.files)
 
 
 def share(stack: HostStack, project: Project, node: str) -> None:
     """Store the files with a node, unless its copy is current."""
-    shared = _known(project) or Shared(1, _own(project))
+    shared = SHARED_FILES.read(project) or SharedFiles(1, _own(project))
     if shared.files == _own(project) and fetch(stack, node) != shared:  # else this folder knows only older ones
         stack.containers.files.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))
 
 
 def _own(project: Project) -> dict[str, str]:
-    known = _known(project)
+    known = SHARED_FILES.read(project)
     files = (
         dict(known.files) if known and project.is_applied else {}
     )  # the hosts must not lose what the folder has lost
@@ -118,15 +110,10 @@ def _own(project: Project) -> dict[str, str]:
     return files
 
 
-def _known(project: Project) -> Shared | None:
-    path = project.state / _KNOWN
-    return _parsed(json.loads(path.read_text(encoding="utf-8"))) if path.exists() else None
+def _parsed(document: Mapping[str, Any]) -> SharedFiles:
+    return SharedFiles(document["version"], {name: text for name, text in document["files"].items() if name in _NAMES})
 
 
-def _parsed(document: Mapping[str, Any]) -> Shared:
-    return Shared(document["version"], {name: text for name, text in document["files"].items() if name in _NAMES})
-
-
-def _remember(project: Project, shared: Shared) -> None:
-    if shared != _known(project):
-        state_file.replace(project.state / _KNOWN, json.dumps(asdict(shared)), mode=0o600)
+def _remember(project: Project, shared: SharedFiles) -> None:
+    if shared != SHARED_FILES.read(project):
+        SHARED_FILES.write(project, shared)

@@ -1,6 +1,6 @@
 """The records of the runtimes: local processes, Compose, and several hosts."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from haop.model.config.hosts import HostSpec
@@ -29,5 +29,23 @@ DEPLOYED_HOSTS = Record(
     DeployedHosts,
     about="Over hosts: the hosts that may have containers or volumes of the cluster.",
     location=Location.PROJECT,
+    repair=Hint("delete it, then: haop up", "up"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class SharedFiles:
+    """One version of `.env` and the certificate authority, by their paths in the project folder."""
+
+    version: int
+    files: Mapping[str, str]
+
+
+SHARED_FILES = Record(
+    "shared.json",
+    SharedFiles,
+    about="Over hosts: the version of `.env` and the certificate authority that this folder has last written or read.",
+    location=Location.PROJECT,
+    secret=True,
     repair=Hint("delete it, then: haop up", "up"),
 )
