@@ -15,12 +15,11 @@ from haop.model.config.hosts import WATCHER
 from haop.model.server import Role
 from haop.model.service import State
 from haop.project import CONFIG
-from haop.system import state_file
+from haop.state.core.operations import UPGRADE_BEGUN
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.waiting import wait_until
 
 _KEY = "upgrade"
-_MARKER = "upgrade-begun"  # in `.haop`: this folder has written the key, wherever it is by now
 
 
 def prepare(nodes: PatroniNodes, progress: Progress) -> None:
@@ -36,7 +35,7 @@ def begin(nodes: PatroniNodes, progress: Progress) -> None:
         voters = {name: service for name, service in nodes.services().items() if name in nodes.spec.voters}
         nodes.runtime.create(voters, progress.step)
         etcd_quorum.start(nodes, voters, progress)
-    state_file.replace(nodes.project.state / _MARKER, b"")
+    UPGRADE_BEGUN.write(nodes.project, b"")
     _write(nodes, None)
     for name in (f"{WATCHER}{host}" for host in nodes.spec.watched_hosts):
         if nodes.runtime.state(name).state is State.RUNNING:
@@ -70,7 +69,7 @@ def end(nodes: PatroniNodes) -> None:
     """Admit the other operators again, if this folder has excluded them. The cluster has a primary."""
     if (found := client.read(nodes.voters(), nodes.project.tls, nodes.key(_KEY))) and not found["postgres"]:
         _write(nodes, nodes.spec.postgres)
-        state_file.remove(nodes.project.state / _MARKER)
+        UPGRADE_BEGUN.remove(nodes.project)
 
 
 def require_current(nodes: PatroniNodes) -> None:
@@ -83,7 +82,7 @@ def require_current(nodes: PatroniNodes) -> None:
         if not (found := client.read(nodes.voters(), nodes.project.tls, nodes.key(_KEY))):
             return
         version, folder = found["postgres"], found["folder"]
-        if not version and not (nodes.project.state / _MARKER).exists():
+        if not version and not UPGRADE_BEGUN.exists(nodes.project):
             hint = "go there, and complete it: haop upgrade --to VERSION; or return: haop upgrade --back"
             raise Refused(f"an upgrade was interrupted in {folder}", hint=hint)
         if version and version != nodes.spec.postgres:

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from haop.state.record import Deleted, Record
+from haop.state.record import Deleted, Location, Record
 
 TRENDS = Record(
     "trends.json",
@@ -10,4 +10,10 @@ TRENDS = Record(
     about="Recent samples of disks and counters, for the findings that need a rate.",
     deleted=Deleted.WITH_DATA,
     durable=False,
+)
+UPGRADE_BEGUN = Record(
+    "upgrade-begun",
+    bytes,
+    about="Over hosts: a marker that this folder has begun the upgrade that excludes the other operators.",
+    location=Location.PROJECT,
 )
