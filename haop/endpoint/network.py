@@ -5,7 +5,6 @@ the new cluster, on each machine on which `haop move` or `haop join` has started
 """
 
 # ruff: noqa: PLC0415 - Docker's library takes 150 ms, and most commands do not need it here
-
 import json
 from contextlib import suppress
 from pathlib import Path
@@ -14,13 +13,13 @@ from typing import TYPE_CHECKING, Any
 from haop.cluster import Cluster
 from haop.endpoint import adopted_service, rehearsal
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
+from haop.endpoint.records import NETWORK_STACK
 from haop.errors import HaopError, Refused
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.project import CONFIG, Project, applied, load, moved
-from haop.system import state_file
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -38,7 +37,7 @@ def container(spec: ClusterSpec) -> str:
 
 
 def was_started_here(cluster: Cluster) -> bool:
-    return _file(cluster).exists()
+    return NETWORK_STACK.exists(cluster.project)
 
 
 def rehearse(new: Cluster, progress: Progress) -> None:
@@ -49,7 +48,7 @@ def rehearse(new: Cluster, progress: Progress) -> None:
                 new, address, lambda name: _compose(new, "run", "--detach", "--name", name, REPLICA_NAME), progress
             )
         finally:
-            state_file.remove(_file(new))  # it says that this machine has the containers
+            NETWORK_STACK.remove(new.project)  # it says that this machine has the containers
 
 
 def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
@@ -89,7 +88,7 @@ def remove(cluster: Cluster) -> None:
         from haop.docker import helpers
 
         helpers.remove_labelled(cluster.runtime.guests.local, f"{_PROJECT}={_project(cluster.project.spec)}")
-        state_file.remove(_file(cluster))
+        NETWORK_STACK.remove(cluster.project)
 
 
 def reclaim(cluster: Cluster) -> None:
@@ -159,10 +158,6 @@ def _project(spec: ClusterSpec) -> str:
     return f"{spec.name}-endpoint"
 
 
-def _file(cluster: Cluster) -> Path:
-    return cluster.project.state / "network.json"
-
-
 def _is_host(cluster: Cluster) -> bool:
     from haop.runtimes.hosts import ssh
 
@@ -176,8 +171,10 @@ def _compose(cluster: Cluster, *arguments: str) -> None:
     endpoint = cluster.project.spec.endpoint
     assert endpoint
     helpers.ensure_network(cluster.runtime.guests.local, str(endpoint.network))
-    state_file.replace(_file(cluster), json.dumps(_document(cluster, endpoint), indent=1).replace("$", "$$"))
-    Compose(_file(cluster), applied.env_path(cluster.project)).run(*arguments, report=lambda _line: None)
+    NETWORK_STACK.write(cluster.project, json.dumps(_document(cluster, endpoint), indent=1).replace("$", "$$"))
+    Compose(NETWORK_STACK.path(cluster.project), applied.env_path(cluster.project)).run(
+        *arguments, report=lambda _line: None
+    )
 
 
 def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
