@@ -82,12 +82,6 @@ class BackupFeature(Feature):
             post_restore.take_first_backup(cluster, progress)
         return ()
 
-    def after_deletion(self, cluster: Cluster) -> None:
-        from haop.backup.recovery import forget_staged_copy  # noqa: PLC0415 - see above
-
-        if not cluster.project.spec.application.volumes:  # that volume stays
-            forget_staged_copy(cluster)
-
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
         from haop.backup import commands  # noqa: PLC0415 - see above
 

@@ -3,19 +3,18 @@
 from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import Self
 
 from haop.backup import choice, previous_version
 from haop.backup.before import CommitReader
 from haop.backup.choice import Choice, Route, Target
 from haop.backup.config import Archive
+from haop.backup.records import RESTORING_NODE
 from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService, concise_errors
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
-from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -193,7 +192,7 @@ class Recovery:
                 damaged.append(line.removeprefix("damaged "))
 
         if node:
-            state_file.replace(_staged_marker(self.service.cluster), node)
+            RESTORING_NODE.write(self.service.cluster.project, node)
         while True:
             self.require_target()
             chosen = self.choice
@@ -261,26 +260,15 @@ class Recovery:
 
 def discard_staged_copy(cluster: Cluster, progress: Progress) -> None:
     """Delete the staged copy that an interrupted command left, once no node needs it any more."""
-    record = _staged_marker(cluster)
-    node = record.read_text(encoding="utf-8") if record.exists() else ""
+    node = RESTORING_NODE.read(cluster.project) or ""
     if Archive.name in cluster.project.spec.sidecars and node in cluster.services():
         with progress.step("clean up after the restore"):
             spec, services = cluster.project.spec, BackupService.all_of(cluster, running=False)
             _discard(min(services, key=lambda each: spec.host_of(each.name) != spec.host_of(node)), node)
-    state_file.remove(record)
-
-
-def forget_staged_copy(cluster: Cluster) -> None:
-    """Remove the marker of a staged copy that was deleted with its node's data."""
-    state_file.remove(_staged_marker(cluster))
+    RESTORING_NODE.remove(cluster.project)
 
 
 def _discard(service: BackupService, node: str) -> None:
     with concise_errors():
         for _ in service.run_isolated(("discard-copy",), lambda _: None, node=node):
             pass
-
-
-def _staged_marker(cluster: Cluster) -> Path:
-    """The state file that names the node that may have a staged copy."""
-    return cluster.project.records / "restoring"

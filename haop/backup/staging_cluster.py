@@ -12,6 +12,7 @@ from pathlib import Path
 from haop.backup import folder as repository_folder
 from haop.backup.config import Archive, Offsite
 from haop.backup.from_backup import Origin, Request, note_of_new_cluster
+from haop.backup.records import FETCHED_BACKUPS
 from haop.backup.recovery import Recovery
 from haop.backup.restore import restorable
 from haop.backup.service import BackupService, OffsiteStore
@@ -192,7 +193,7 @@ def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> I
 @contextmanager
 def _from_store(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
     """Fetch into a temporary repository. It stays marked as being fetched, so nothing is uploaded from it."""
-    offsite, fetched = source.project.spec.sidecars[Offsite.name], cluster.project.state / "fetched"
+    offsite, fetched = source.project.spec.sidecars[Offsite.name], FETCHED_BACKUPS.path(cluster.project)
     assert isinstance(offsite, Offsite)
     fetched.mkdir(parents=True)
     reader = _with_sidecars(source, cluster, Archive(repository=str(fetched), times=(), keep_seconds=None), offsite)

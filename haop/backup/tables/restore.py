@@ -7,6 +7,7 @@ from pathlib import Path
 
 from haop.backup.changes.names import record as record_names
 from haop.backup.identifiers import quoted
+from haop.backup.records import TABLE_RESTORES
 from haop.backup.recovery import Recovery
 from haop.backup.service import NotAtTarget
 from haop.backup.tables import load, move_back, move_back_file
@@ -28,7 +29,6 @@ from haop.system import private_files
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
-_FOLDER = "restores"  # in .haop
 _CATALOG_SECONDS = 120.0
 
 
@@ -158,7 +158,7 @@ def _finish(
     load.reassign_constructors(link, manifest)
     names = live_names(link, [home.name for home in manifest.homes])
     moves = plan_moves(manifest.objects, manifest.needs, names, owner)
-    plan, file = None, cluster.project.state / _FOLDER / f"{manifest.schemas[0]}.sql"
+    plan, file = None, TABLE_RESTORES.path(cluster.project) / f"{manifest.schemas[0]}.sql"
     if moves.subjects:
         spec = cluster.project.spec
         final_owner = selection.role or load.former_owner(manifest, load.roles(link)) or owner

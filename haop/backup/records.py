@@ -1,0 +1,24 @@
+"""What backups and restores store outside of the repository; `layout.py` describes the repository."""
+
+from haop.state.record import Deleted, Entry, Kind, Location, Record
+
+RESTORING_NODE = Record(
+    "restoring",
+    str,
+    about="The node on whose disk an interrupted restore may have left a second data directory.",
+    deleted=Deleted.WITH_ALL_DATA,
+)
+FETCHED_BACKUPS = Entry(
+    "fetched",
+    about="The backups that `haop copy` has fetched from the offsite store, until the command ends.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+)
+TABLE_RESTORES = Entry(
+    "restores",
+    about="The SQL files that move restored tables back.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
+)
