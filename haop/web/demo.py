@@ -20,6 +20,7 @@ from haop.system import files, pids
 from haop.system.programs import run, spawn
 from haop.system.waiting import wait_until
 from haop.web.config import demo_folder
+from haop.web.records import DEMO_FILES
 
 _REQUIRED_PACKAGES = ("django", "gunicorn", "redis")
 _HOST, _FIRST_PORT = "127.0.0.1", 8000
@@ -69,7 +70,7 @@ def require() -> None:
 
 def prepare(cluster: Cluster) -> None:
     """Create the application's tables and first items, if they are missing."""
-    folder = _folder(cluster)
+    folder = DEMO_FILES.path(cluster.project)
     folder.mkdir(mode=0o700, exist_ok=True)
     _url_file(cluster).touch(mode=0o600)
     _url_file(cluster).write_text(
@@ -85,7 +86,7 @@ def start(cluster: Cluster) -> Site:
     Raises:
         HaopError: the application exited, or does not answer.
     """
-    port, log = free_ports(1, _FIRST_PORT), _folder(cluster) / "log"
+    port, log = free_ports(1, _FIRST_PORT), DEMO_FILES.path(cluster.project) / "log"
     environment = {**_environment(cluster), "HOST": _HOST, "PORT": str(port)}
     argv = (sys.executable, "-m", "gunicorn", "laboratory.wsgi")
     pid = spawn(argv, log=log, environment=environment, cwd=demo_folder())
@@ -142,13 +143,9 @@ def _await_exit(site: Site) -> None:
     )
 
 
-def _folder(cluster: Cluster) -> Path:
-    return cluster.project.state / "web"
-
-
 def _url_file(cluster: Cluster) -> Path:
     """The file with the database URL, password included."""
-    return _folder(cluster) / "database_url"
+    return DEMO_FILES.path(cluster.project) / "database_url"
 
 
 def _environment(cluster: Cluster) -> Mapping[str, str]:
