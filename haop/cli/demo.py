@@ -15,6 +15,7 @@ import typer
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import open_cluster
 from haop.cli.output import Result, show, styled
+from haop.drills.records import DRILL_PAGE
 from haop.errors import Degraded, Refused
 from haop.model.config.deployment import DEPLOYMENTS
 
@@ -98,7 +99,7 @@ def _save_page(folder: Path) -> Path | None:
     """Copy the drill's page out of the project: to the working folder, or else to the temporary directory."""
     from haop.system import state_file
 
-    for page in (folder / ".haop" / "drills").glob("*.html"):
+    for page in folder.glob(DRILL_PAGE.in_project):
         for destination in (Path.cwd(), Path(tempfile.gettempdir())):
             target = destination / f"haop-demo-{page.name}"
             with suppress(OSError):

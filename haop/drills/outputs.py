@@ -8,11 +8,11 @@ from tempfile import TemporaryFile
 from haop.drills import export, ledger
 from haop.drills.ledger import Ledger
 from haop.drills.page import page_of, suite_page
+from haop.drills.records import DRILL_LEDGER, DRILL_PAGE
 from haop.drills.report import Report
 from haop.drills.series import Suite
 from haop.errors import HaopError, Refused
 from haop.project import Project
-from haop.system import state_file
 
 _HTML = ".html"
 
@@ -61,8 +61,9 @@ def write(project: Project, suite: Suite, files: Sequence[Path] | None) -> Path 
     if suite.reports:
         page = page_of(project, min(report.id for report in suite.reports))
         if not isinstance(suite.subject, Report):
-            page = page.with_name(f"{page.stem}-suite{_HTML}")
-            state_file.replace(page, suite_page(suite, lambda report: _ledger(project, report)))
+            record = DRILL_PAGE.named(f"{page.stem}-suite")
+            record.write(project, suite_page(suite, lambda report: _ledger(project, report)))
+            page = record.path(project)
     for file in files or ():
         try:
             if file.suffix != _HTML:
@@ -75,5 +76,5 @@ def write(project: Project, suite: Suite, files: Sequence[Path] | None) -> Path 
 
 
 def _ledger(project: Project, report: Report) -> Ledger | None:
-    path = project.drills / f"{report.id}.ledger.gz"
+    path = DRILL_LEDGER.named(report.id).path(project)
     return ledger.load(path) if path.exists() else None

@@ -10,6 +10,7 @@ from haop.drills import summary
 from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger, Log
 from haop.drills.measure import Result
+from haop.drills.records import DRILL_PAGE
 from haop.drills.report import Report
 from haop.drills.scenarios import drills
 from haop.drills.scenarios.base import Drill
@@ -46,7 +47,7 @@ class Lane:
 
 def page_of(project: Project, drill: str) -> Path:
     """The path of a run's HTML report."""
-    return project.drills / f"{drill}.html"
+    return DRILL_PAGE.named(drill).path(project)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,6 +16,7 @@ from haop.cluster import Cluster
 from haop.drills import ledger as ledger_file
 from haop.drills.ledger import Ledger, Page
 from haop.drills.measure import Measurement, Verdict, acknowledged_per_bucket, judge, measure
+from haop.drills.records import DRILL_LEDGER, DRILL_REPORT
 from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
 from haop.drills.workload import AuditDetails, DrillOptions, Route
@@ -307,7 +308,7 @@ def _require_bounded(key: str, value: object) -> None:
 
 def compile_report(run: Run) -> Report:
     """Measure and judge a finished drill, and store its report and ledger under `.haop/drills/`."""
-    ledger, folder = run.ledger, run.cluster.project.drills
+    ledger, project = run.ledger, run.cluster.project
     start, end, fault_at = ledger.begun_at, ledger.ended_at, ledger.fault_at
     measured, promoter = measure(ledger), _promoter(run)
     old = (str(run.cluster.runtime.endpoint(ledger.old_primary)), f"{ledger.old_primary}:5432")
@@ -332,8 +333,8 @@ def compile_report(run: Run) -> Report:
         expected=run.expected,
         took_seconds=round((SYSTEM_CLOCK.now() - run.began_at).total_seconds(), 1),
     )
-    ledger_file.store(folder / f"{run.id}.ledger.gz", ledger)
-    store(folder / f"{run.id}.json", report)
+    ledger_file.store(DRILL_LEDGER.named(run.id).path(project), ledger)
+    store(DRILL_REPORT.named(run.id).path(project), report)
     return report
 
 

@@ -13,8 +13,9 @@ from haop.cluster import Cluster, access
 from haop.drills import feature, history, preflight, queries, workload
 from haop.drills.ledger import Ledger, Source
 from haop.drills.measure import ENOUGH_WRITES
-from haop.drills.page import page_of, run_page
+from haop.drills.page import run_page
 from haop.drills.preflight import expected
+from haop.drills.records import DRILL_PAGE
 from haop.drills.report import Expected, Report, compile_report
 from haop.drills.scenarios.base import Drill
 from haop.drills.series import Series, Suite
@@ -30,7 +31,6 @@ from haop.model.hint import Hint
 from haop.operations import outage, status
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
-from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK, scaled
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
@@ -97,7 +97,7 @@ class DrillRun:
                 self.add_guard_phases()
                 report = compile_report(self)
                 page = run_page(report, self.ledger, history.collect(self.cluster.project, report))
-                state_file.replace(page_of(self.cluster.project, report.id), page)
+                DRILL_PAGE.named(report.id).write(self.cluster.project, page)
             outcome.detail = "; ".join(filter(None, (str(report.verdict.result), report.summary, saved)))
         return report
 

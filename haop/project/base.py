@@ -22,6 +22,7 @@ from haop.project import placement as placements
 from haop.project.credentials import Secrets
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV, STACK, STATE
 from haop.project.placement import Placement
+from haop.state.core.operations import DRILLS
 
 _DEFAULT_PLACEMENT = Placement()
 _VARIABLE = re.compile(r"\$\{\w+[^}]*\}|^\$[A-Z_][A-Z0-9_]*$")
@@ -166,7 +167,7 @@ class Project:
     @property
     def drills(self) -> Path:
         """The folder of the drills' reports."""
-        return self.records / "drills"
+        return DRILLS.path(self)
 
     @property
     def repository(self) -> Path | None:

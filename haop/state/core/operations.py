@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from haop.state.record import Deleted, Location, Record
+from haop.state.record import Deleted, Entry, Kind, Location, Record
 
 TRENDS = Record(
     "trends.json",
@@ -17,3 +17,4 @@ UPGRADE_BEGUN = Record(
     about="Over hosts: a marker that this folder has begun the upgrade that excludes the other operators.",
     location=Location.PROJECT,
 )
+DRILLS = Entry("drills", about="The results of drills.", kind=Kind.FOLDER, deleted=Deleted.BY_USER, linked=True)
