@@ -15,9 +15,10 @@ from haop.cluster import Cluster
 from haop.guard import process
 from haop.model.config.sections import HEARTBEAT
 from haop.monitoring import delivery, program, server
-from haop.monitoring.config import SOCKET, STATE_FILE, service_name
+from haop.monitoring.config import service_name
 from haop.monitoring.notifier import Notifier
 from haop.monitoring.pages import Pages
+from haop.monitoring.records import METRICS_SOCKET, NOTIFIER_STATE
 from haop.monitoring.snapshot import Sampler
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -46,7 +47,9 @@ def main(folder: Path) -> None:
         heartbeat=None if spec.follows else cluster.secrets.values.get(HEARTBEAT),  # it would hide the source's silence
         can_alert=can_alert,
         notifier=new_notifier if spec.notify and not has_container else None,
-        servers=[partial(server.serve_socket, cluster.project.records / SOCKET, pages.page)] if has_container else [],
+        servers=[partial(server.serve_socket, METRICS_SOCKET.path(cluster.project), pages.page)]
+        if has_container
+        else [],
         await_end=sys.stdin.buffer.read,
     )
     program.main(source)
@@ -56,7 +59,7 @@ def _notifier(cluster: Cluster) -> Notifier:
     recipients = delivery.recipients(delivery.addresses(cluster.secrets.values))
     guard = process.running_guard(cluster.project)  # it may have acted while this process started
     since = datetime.fromisoformat(guard.since) if guard else SYSTEM_CLOCK.now()
-    file = cluster.project.records / "guard" / STATE_FILE
+    file = NOTIFIER_STATE.path(cluster.project)
     return Notifier(cluster.project.spec.name, recipients, file, since)
 
 

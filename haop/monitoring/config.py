@@ -15,12 +15,11 @@ from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec
 from haop.model.config.table import Table
 from haop.model.service import Service, Volume
+from haop.state.core.runtimes import METRICS_FOLDER
 
 PORT = 9090
 # Offsets from Prometheus' port, on the loopback interface: haop's metrics, and the first postgres_exporter.
 METRICS_OFFSET, EXPORTER_OFFSET = 3, 4
-SOCKET = "metrics/socket"  # where the guard answers, among the records
-STATE_FILE = "notifier.json"
 INSTALL_APPRISE = "pipx inject haop apprise (without pipx: pip install apprise)"
 USER = "9090"  # that of compose/monitoring/Dockerfile
 # What `haop status` needs of `.env` and `.haop/tls`. The container gets no other password, nor the authority's key.
@@ -75,7 +74,7 @@ class Notify(Sidecar):
             user=USER,
             on_host_network=is_beside_guard,
             is_internal=is_beside_guard,
-            folders={str(PurePosixPath(SOCKET).parent): "/guard"} if context.own_network else {},
+            folders={METRICS_FOLDER.name: "/guard"} if context.own_network else {},
             environment={
                 "HAOP_CLUSTER": context.cluster,
                 "HAOP_LISTEN": "0.0.0.0" if context.own_network else "127.0.0.1",  # noqa: S104 - in its container

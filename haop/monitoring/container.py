@@ -20,9 +20,10 @@ from typing import TYPE_CHECKING
 
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.monitoring import alerts, delivery, planned_stop, program, server
-from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, STATE_FILE, addresses_digest
+from haop.monitoring.config import EXPORTER_OFFSET, METRICS_OFFSET, addresses_digest
 from haop.monitoring.notifier import Notifier
 from haop.monitoring.observation import Observation
+from haop.monitoring.records import NOTIFIER_STATE
 from haop.system import programs
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
@@ -92,7 +93,13 @@ def main() -> None:
     logging.basicConfig(stream=sys.stdout, format=form, datefmt="%Y-%m-%d %H:%M:%S")
     _STATE.mkdir(mode=0o700, exist_ok=True)
     urls, since = _secret("addresses").split(), SYSTEM_CLOCK.now() - _STARTING
-    notifier = Notifier(os.environ["HAOP_CLUSTER"], delivery.recipients(urls), _STATE / STATE_FILE, since, _election())
+    notifier = Notifier(
+        os.environ["HAOP_CLUSTER"],
+        delivery.recipients(urls),
+        _STATE / Path(NOTIFIER_STATE.name).name,
+        since,
+        _election(),
+    )
     view, port = _view(notifier.can_alert), int(os.environ["HAOP_PORT"])
     (_TEMPORARY / "addresses").write_text(addresses_digest(urls), encoding="utf-8")
 

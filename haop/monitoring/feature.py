@@ -15,9 +15,10 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.monitoring import planned_stop, stored
-from haop.monitoring.config import INSTALL_APPRISE, SOCKET, STATE_FILE, Monitoring, Notify, service_name
+from haop.monitoring.config import INSTALL_APPRISE, Monitoring, Notify, service_name
 from haop.postgres import roles
 from haop.postgres.connection import query
+from haop.state.core.runtimes import METRICS_FOLDER
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -57,10 +58,6 @@ class MonitoringFeature(Feature):
             planned_stop.begin(_shared_folder(cluster))
         return False
 
-    def after_deletion(self, cluster: Cluster) -> None:
-        """The open problems were those of the deleted data."""
-        (cluster.project.records / "guard" / STATE_FILE).unlink(missing_ok=True)
-
     def warnings(self, cluster: Cluster) -> Iterator[Finding]:
         """Wait until a notifier that has just been started has read its addresses."""
         spec = cluster.project.spec
@@ -87,7 +84,7 @@ FEATURE = MonitoringFeature()
 
 
 def _shared_folder(cluster: Cluster) -> Path:
-    return (cluster.project.records / SOCKET).parent
+    return METRICS_FOLDER.path(cluster.project)
 
 
 def obstacle(cluster: Cluster) -> tuple[str, str] | None:

@@ -10,9 +10,11 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-_FILE = "planned-stop"
+from haop.monitoring.records import PLANNED_RESTART, PLANNED_STOP
+
+_FILE = Path(PLANNED_STOP.name).name  # the container mounts the folder under another name
 LONGEST_SECONDS = 600  # a command that hangs is an outage, too
-_RESTART_FILE = "restart"
+_RESTART_FILE = Path(PLANNED_RESTART.name).name
 _EXIT_SECONDS, _RESTART_SECONDS = 20.0, 180.0  # after the last announcement, on a loaded machine
 
 _held: dict[Path, int] = {}

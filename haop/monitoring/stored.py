@@ -8,7 +8,8 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.sections import NOTIFY_URLS
 from haop.model.service import Service, State
-from haop.monitoring.config import STATE_FILE, USER, addresses_digest, notifiers
+from haop.monitoring.config import USER, addresses_digest, notifiers
+from haop.monitoring.records import NOTIFIER_STATE
 
 
 def notifier(cluster: Cluster) -> str | None:
@@ -27,7 +28,7 @@ def state(cluster: Cluster) -> Any:
                     Service(name=name, script="monitoring.sh", user=USER, port=0, listens_on=0), "state"
                 )
             )
-        return json.loads((cluster.project.records / "guard" / STATE_FILE).read_text(encoding="utf-8"))
+        return json.loads((NOTIFIER_STATE.path(cluster.project)).read_text(encoding="utf-8"))
     return {}
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from haop.model.config.hosts import HostSpec
 from haop.model.hint import Hint
-from haop.state.record import Location, Record
+from haop.state.record import Entry, Kind, Location, Record
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,4 +48,7 @@ SHARED_FILES = Record(
     location=Location.PROJECT,
     secret=True,
     repair=Hint("delete it, then: haop up", "up"),
+)
+METRICS_FOLDER = Entry(
+    "metrics", about="The folder that the guard shares with the notifier's container.", kind=Kind.FOLDER, moved=False
 )
