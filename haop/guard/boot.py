@@ -8,8 +8,9 @@ from typing import Literal, TypeAlias
 
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import cron, process, systemd
+from haop.guard.records import INSTALL_OFFERED
 from haop.project import CONFIG, Project
-from haop.system import privileges, state_file
+from haop.system import privileges
 from haop.system.programs import run
 from haop.system.progress import Progress
 
@@ -140,18 +141,14 @@ def uninstall(project: Project) -> str | None:
 
 def should_offer(project: Project) -> bool:
     """Whether `haop up` asks: once for each project, and only if the machine has a way."""
-    if project.spec.guard_is_service or _installed(project) or _answered(project).exists():
+    if project.spec.guard_is_service or _installed(project) or INSTALL_OFFERED.exists(project):
         return False
     return systemd.is_running() or cron.is_available()
 
 
 def remember_answer(project: Project) -> None:
     with suppress(OSError):  # then the next `haop up` asks again
-        state_file.replace(_answered(project), "haop up has offered haop guard install\n")
-
-
-def _answered(project: Project) -> Path:
-    return project.records / "guard" / "offered"
+        INSTALL_OFFERED.write(project, "haop up has offered haop guard install\n")
 
 
 def _become_owner(project: Project) -> None:
