@@ -12,8 +12,9 @@ from pathlib import Path
 
 from haop.errors import CommandFailed, Refused
 from haop.guard import private_file, process
+from haop.guard.records import BOOT_SCRIPT, CRON_FOLDER
 from haop.project import Project
-from haop.system import pids, state_file
+from haop.system import mirror, pids
 from haop.system.programs import run
 
 _MOUNT_SECONDS = 600
@@ -30,9 +31,7 @@ def is_running() -> bool:
 
 def is_installed(project: Project) -> bool:
     """Whether `install` has run in this folder, not in one that it was copied from. Starts no program."""
-    with suppress(OSError):
-        return _record(project).read_bytes() == bytes(project.root)
-    return False
+    return CRON_FOLDER.read_if_intact(project) == bytes(project.root)
 
 
 def _line(project: Project) -> str:
@@ -63,12 +62,11 @@ def install(project: Project) -> None:
         if name.isascii() and name.isidentifier() and value.isprintable()
     )
     command = f"exec {shlex.join(process.argv(project))} >>{shlex.quote(str(process.log(project)))} 2>&1\n"
-    private_file.write(
-        project.records / "guard" / _script(project).name, f"{''.join(exports)}umask 077\ncd /\n{command}"
-    )
+    private_file.write(BOOT_SCRIPT.path(project), f"{''.join(exports)}umask 077\ncd /\n{command}")
+    mirror.follow(BOOT_SCRIPT.path(project))
     if not any(_is_ours(project, each) for each in lines):
         _write([*lines, wanted])
-    state_file.replace(_record(project), bytes(project.root))
+    CRON_FOLDER.write(project, bytes(project.root))
 
 
 def uninstall(project: Project) -> bool:
@@ -81,8 +79,8 @@ def uninstall(project: Project) -> bool:
     others = [each for each in lines if not _is_ours(project, each)]
     if others != lines:
         _write(others)
-    state_file.remove(_record(project))
-    state_file.remove(_script(project))
+    CRON_FOLDER.remove(project)
+    BOOT_SCRIPT.remove(project)
     return others != lines
 
 
@@ -92,7 +90,7 @@ def verify(project: Project) -> None:
         return
     with suppress(CommandFailed, OSError):  # unknown: the record stays
         if not (is_available() and _script(project).exists() and any(_is_ours(project, each) for each in _read())):
-            state_file.remove(_record(project))
+            CRON_FOLDER.remove(project)
 
 
 def program(project: Project) -> str | None:
@@ -102,13 +100,9 @@ def program(project: Project) -> str | None:
     return None
 
 
-def _record(project: Project) -> Path:
-    return project.records / "guard" / "cron"
-
-
 def _script(project: Project) -> Path:
     """By its path in the project, which the crontab has, wherever the records are."""
-    return project.state / "guard" / "boot.sh"
+    return project.root / BOOT_SCRIPT.in_project
 
 
 def _quoted_script(project: Project) -> str:

@@ -1,7 +1,9 @@
 """What only the guard stores; `haop.state.core.failover` has the records that it shares with commands."""
 
-from haop.state.record import Deleted, Record
+from haop.state.record import Deleted, Entry, Record
 
 INSTALL_OFFERED = Record(
     "guard/offered", str, about="A marker that `haop up` has offered `haop guard install`.", deleted=Deleted.BY_USER
 )
+CRON_FOLDER = Record("guard/cron", bytes, about="The project folder for which the crontab starts the guard.")
+BOOT_SCRIPT = Entry("guard/boot.sh", about="The script with which cron starts the guard at boot.", secret=True)
