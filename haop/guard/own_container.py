@@ -5,6 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.cluster import Cluster
+from haop.guard.records import VERSION_IN_EFFECT
 from haop.project import Project, applied
 from haop.system import state_file
 from haop.system.clock import moment
@@ -37,13 +38,12 @@ def beat(seconds: float) -> None:
 
 def is_in_effect(project: Project) -> bool:
     """Whether the servers have the passwords and settings of the applied copy."""
-    with suppress(FileNotFoundError):
-        return _record(project).read_text(encoding="utf-8") == applied.version(project)
-    return False
+    version = VERSION_IN_EFFECT.read(project)
+    return version is not None and version == applied.version(project)
 
 
 def note_in_effect(project: Project) -> None:
-    state_file.replace(_record(project), applied.version(project) or "", durable=False)
+    VERSION_IN_EFFECT.write(project, applied.version(project) or "")
 
 
 def bring_into_effect(cluster: Cluster) -> None:
@@ -55,7 +55,3 @@ def bring_into_effect(cluster: Cluster) -> None:
             cluster.runtime.stop(service.name)
             cluster.runtime.start(service)
     note_in_effect(cluster.project)
-
-
-def _record(project: Project) -> Path:
-    return project.records / "guard" / "in-effect"

@@ -7,3 +7,9 @@ INSTALL_OFFERED = Record(
 )
 CRON_FOLDER = Record("guard/cron", bytes, about="The project folder for which the crontab starts the guard.")
 BOOT_SCRIPT = Entry("guard/boot.sh", about="The script with which cron starts the guard at boot.", secret=True)
+VERSION_IN_EFFECT = Record(
+    "guard/in-effect",
+    str,
+    about="The version of the applied configuration whose passwords and settings the servers have.",
+    durable=False,
+)
