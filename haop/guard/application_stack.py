@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from itertools import repeat
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from haop.cluster import Cluster, adopted_volume
 from haop.cluster.feature import features
@@ -18,6 +18,7 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.engines.base import ignore_event
 from haop.errors import HaopError, Refused
 from haop.guard.failed_services import backups_await_up, has_its_role
+from haop.guard.records import STOPPED_WITH_STACK
 from haop.model.config.sections import layout
 from haop.model.config.sidecar import LINK
 from haop.model.service import Request, State
@@ -25,7 +26,6 @@ from haop.operations import down
 from haop.postgres import control, replication
 from haop.project import Project, guard_hold, locks
 from haop.project.audit import audited
-from haop.system import state_file
 from haop.system.tolerance import tolerated
 from haop.system.waiting import meanwhile, wait_until
 
@@ -53,7 +53,7 @@ def complete_nodes(project: Project) -> list[str]:
 
 
 def forget(project: Project) -> None:
-    state_file.remove(_record(project))
+    STOPPED_WITH_STACK.remove(project)
 
 
 def why_incomplete(cluster: Cluster, node: str) -> str | None:
@@ -113,7 +113,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
             return None
         if not ((pause := guard_hold.paused(project)) and not pause.until):
             guard_hold.pause(project, None, guard_hold.STOPPED)
-        state_file.replace(_record(project), at.isoformat())
+        STOPPED_WITH_STACK.write(project, at.isoformat())
         with tolerated("after a prune, only haop up can start the nodes"):
             cluster.runtime.keep_for_start()
         adopted_volume.count_stop(cluster)
@@ -130,7 +130,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
                 cluster.engine.stop(name)
             elif name not in {LINK, *spec.application.sidecars}:
                 cluster.runtime.stop(name)
-        state_file.replace(_record(project), " ".join([at.isoformat(), *complete]))
+        STOPPED_WITH_STACK.write(project, " ".join([at.isoformat(), *complete]))
         outcome.detail = "the nodes have stopped; the volume is at rest, and has every commit"
         for name in spec.application.volumes.keys() - complete:
             why = f"{name} was not following the primary{f' {primary}' if primary else ''} when the stack was stopped"
@@ -219,10 +219,4 @@ def _note(cluster: Cluster) -> PurePosixPath:
 
 
 def _read(project: Project) -> list[str]:
-    with suppress(OSError):
-        return _record(project).read_text(encoding="utf-8").split()
-    return []
-
-
-def _record(project: Project) -> Path:
-    return project.records / "guard" / "stopped-with-stack"
+    return (STOPPED_WITH_STACK.read_if_intact(project) or "").split()

@@ -13,3 +13,8 @@ VERSION_IN_EFFECT = Record(
     about="The version of the applied configuration whose passwords and settings the servers have.",
     durable=False,
 )
+STOPPED_WITH_STACK = Record(
+    "guard/stopped-with-stack",
+    str,
+    about="When the nodes stopped with the application's stack, and which adopted volumes have every commit.",
+)
