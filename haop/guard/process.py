@@ -1,7 +1,6 @@
 """The running guard: its lock, status file, start and stop. At most one runs per cluster."""
 
 import hashlib
-import json
 import os
 import re
 import signal
@@ -18,6 +17,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.guard import own_container, service
 from haop.guard.config import STOP_SECONDS
+from haop.guard.records import GUARD_LOG, GUARD_STATUS, ROTATED_GUARD_LOG
 from haop.model.config import limits
 from haop.project import CONFIG, ENV, Project, claims, guard_hold, locks
 from haop.system import package, pids, state_file
@@ -184,7 +184,7 @@ def write_status(project: Project, status: Mapping[str, Any]) -> None:
         "beat": now.seconds,
         **status,
     }
-    state_file.write(_status_file(project), json.dumps(document), durable=False)
+    GUARD_STATUS.write(project, document)
 
 
 def status_of(project: Project, guard: GuardProcess) -> Mapping[str, Any]:
@@ -195,16 +195,12 @@ def status_of(project: Project, guard: GuardProcess) -> Mapping[str, Any]:
 
 def forget_status(project: Project) -> None:
     """Remove the last status, with the primary's WAL position and the problems in it."""
-    state_file.remove(_status_file(project))
+    GUARD_STATUS.remove(project)
 
 
 def last_status(project: Project) -> Mapping[str, Any]:
     """The last status of any guard, running or not; empty if there is none."""
-    try:
-        document = json.loads(_status_file(project).read_text(encoding="utf-8"))
-    except (OSError, ValueError):
-        return {}
-    return document if isinstance(document, dict) else {}
+    return GUARD_STATUS.read_if_intact(project) or {}
 
 
 def stalled(project: Project, guard: GuardProcess) -> str | None:
@@ -254,7 +250,7 @@ def ensure(project: Project) -> GuardProcess | None:
     path = log(project)
     state_file.make_folder(path.parent)
     if path.exists() and path.stat().st_size > _LOG_LIMIT:
-        path.replace(path.with_suffix(".1"))
+        path.replace(ROTATED_GUARD_LOG.path(project))
     path.touch(mode=0o600)
     before = path.stat().st_size
     pid = spawn(argv(project), log=path, environment=inherited_environment(), cwd=Path("/"))
@@ -321,7 +317,7 @@ def log_hint(project: Project) -> str:
 
 def log(project: Project) -> Path:
     """The log file of a guard in the background."""
-    return project.records / "guard" / "log"
+    return GUARD_LOG.path(project)
 
 
 def inherited_environment() -> dict[str, str]:
@@ -331,10 +327,6 @@ def inherited_environment() -> dict[str, str]:
         for name, value in sorted(os.environ.items())
         if (name in _INHERITED or name.startswith(_PREFIXES)) and name != _REGISTRY_CREDENTIALS
     }
-
-
-def _status_file(project: Project) -> Path:
-    return project.records / "guard" / "state.json"
 
 
 def _digest(project: Project) -> str:

@@ -1,5 +1,7 @@
 """What only the guard stores; `haop.state.core.failover` has the records that it shares with commands."""
 
+from typing import Any
+
 from haop.state.record import Deleted, Entry, Record
 
 INSTALL_OFFERED = Record(
@@ -17,4 +19,14 @@ STOPPED_WITH_STACK = Record(
     "guard/stopped-with-stack",
     str,
     about="When the nodes stopped with the application's stack, and which adopted volumes have every commit.",
+)
+GUARD_LOG = Entry("guard/log", about="The log of a guard that is a process.", durable=False, mirrored=False)
+ROTATED_GUARD_LOG = Entry("guard/log.1", about="The older part of that log.", durable=False, mirrored=False)
+GUARD_STATUS = Record(
+    "guard/state.json",
+    dict[str, Any],
+    about="The guard's heartbeat, its activity, and the primary's last WAL position.",
+    deleted=Deleted.WITH_ALL_DATA,
+    durable=False,
+    reserved=True,
 )
