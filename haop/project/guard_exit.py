@@ -6,10 +6,9 @@ The guard exits when another configuration is applied, so that Docker starts it 
 import time
 from contextlib import suppress
 from datetime import datetime
-from pathlib import Path
 
 from haop.project import Project
-from haop.system import state_file
+from haop.state.core.runtimes import PLANNED_GUARD_EXIT
 
 _EXIT_SECONDS = 30.0  # from the guard's last step to the end of its container
 _ROUNDING_SECONDS = 0.001  # of Docker's times
@@ -34,16 +33,12 @@ def was_planned(project: Project, at: datetime) -> bool:
 
 
 def _read(project: Project) -> tuple[float, float] | None:
-    with suppress(OSError, ValueError):
-        begin, end = map(float, _file(project).read_text(encoding="utf-8").split())
+    with suppress(ValueError):
+        begin, end = map(float, (PLANNED_GUARD_EXIT.read_if_intact(project) or "").split())
         return begin, end
     return None
 
 
 def _write(project: Project, begin: float, end: float) -> None:
     with suppress(OSError):  # a full disk must not stop the guard
-        state_file.replace(_file(project), f"{begin} {end}\n", durable=False)
-
-
-def _file(project: Project) -> Path:
-    return project.records / "guard" / "planned-exit"
+        PLANNED_GUARD_EXIT.write(project, f"{begin} {end}\n")

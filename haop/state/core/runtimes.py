@@ -52,3 +52,6 @@ SHARED_FILES = Record(
 METRICS_FOLDER = Entry(
     "metrics", about="The folder that the guard shares with the notifier's container.", kind=Kind.FOLDER, moved=False
 )
+PLANNED_GUARD_EXIT = Record(
+    "guard/planned-exit", str, about="The period in which the guard's container last exited on purpose.", durable=False
+)
