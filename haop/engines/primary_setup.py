@@ -15,9 +15,8 @@ from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, Login, connected, query
 from haop.project import Project, Secrets, retired_passwords
 from haop.project.audit import record
-from haop.project.records import KNOWN_PASSWORD
 from haop.runtimes.base import Runtime
-from haop.system import state_file
+from haop.state.core.passwords import SUPERUSER_PASSWORDS
 from haop.system.waiting import wait_until
 
 _RELOAD_SECONDS = 5.0
@@ -186,15 +185,11 @@ def remember(project: Project, secrets: Secrets) -> None:
 
 def _known_passwords(project: Project) -> tuple[str, ...]:
     """The superuser's last valid password; during a change, preceded by the new one."""
-    try:
-        return tuple((project.records / KNOWN_PASSWORD).read_text(encoding="utf-8").split("\n"))
-    except FileNotFoundError:
-        return ()
+    text = SUPERUSER_PASSWORDS.read(project)
+    return () if text is None else tuple(text.split("\n"))
 
 
 def _remember(project: Project, *passwords: str) -> None:
     """Write the passwords atomically, readable only by the owner of the project."""
     if _known_passwords(project) != passwords:
-        known = project.records / KNOWN_PASSWORD
-        state_file.make_folder(known.parent, mode=0o700)
-        state_file.replace(known, "\n".join(passwords), mode=0o600)
+        SUPERUSER_PASSWORDS.write(project, "\n".join(passwords))

@@ -7,16 +7,16 @@ from pathlib import Path
 
 from haop.follow import stored
 from haop.project import CONFIG, ENV, pairing
-from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, RETIRED_PASSWORDS
+from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS
 from haop.report import configuration
+from haop.state.core.passwords import SUPERUSER_PASSWORDS
 
 _DAMAGED = (OSError, ValueError, TypeError)
 
 
 def read(records: Path) -> Iterator[str]:
     """A damaged record costs only its own secrets."""
-    with suppress(*_DAMAGED):
-        yield from (records / KNOWN_PASSWORD).read_text(encoding="utf-8").splitlines()
+    yield from (SUPERUSER_PASSWORDS.read_if_intact(records) or "").splitlines()
     for name in (AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS):
         with suppress(*_DAMAGED):
             yield from map(str, dict(json.loads((records / name).read_bytes())).values())
