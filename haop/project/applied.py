@@ -5,7 +5,6 @@ Each part of it is a folder with a link `.current` to its present version, so th
 """
 
 import hashlib
-import json
 import os
 import shutil
 from collections.abc import Callable, Mapping
@@ -16,17 +15,16 @@ from typing import TypeAlias
 
 from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, placement, project_folder, records
 from haop.state import declarations
+from haop.state.core.configuration import PRIVATE_KEY, STAGED_CONFIGURATION, STAGED_ENV, TLS_FOLDER
 from haop.state.record import Deleted
 from haop.system import package, state_file
 from haop.system.files import sync_folder
 
 Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
 
-TLS = f"{STATE}/tls"
+TLS = TLS_FOLDER.in_project
 PACKAGE = "package-digest"
-_AUTHORITY_KEY = f"{TLS}/ca.key"
-_STAGED = "secrets/project.json"  # in STATE
-_STAGED_ENV = "secrets/project.env"  # the same; for Compose
+_AUTHORITY_KEY = PRIVATE_KEY.named("ca").in_project
 # Needed by no service, but by `haop join`.
 _KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", f"{STATE}/adopt.json", f"{STATE}/*.before-haop", _AUTHORITY_KEY)
 
@@ -46,10 +44,10 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
     files[placement.FILE] = placement.encoded(project.placement)
     if project.spec.guard_is_service:  # so that it restarts with a newer haop
         files[PACKAGE] = package.digest().encode()
-    for name, content in ((_STAGED, encode(files)), (_STAGED_ENV, files[ENV])):
-        if not _has_content(path := project.state / name, content):
-            state_file.make_folder(path.parent, mode=0o700)
-            state_file.replace(path, content, mode=0o600)
+    if STAGED_CONFIGURATION.read_if_intact(project) != (texts := _as_texts(files)):
+        STAGED_CONFIGURATION.write(project, texts)
+    if STAGED_ENV.read_if_intact(project) != files[ENV]:
+        STAGED_ENV.write(project, files[ENV])
 
 
 def as_applied(project: Project) -> Project:
@@ -62,7 +60,7 @@ def env_path(project: Project) -> Path:
     for folder in (project.root, project.applied):
         if project.env is None or _has_content(folder / ENV, project.env.encode()):
             return folder / ENV
-    return project.state / _STAGED_ENV
+    return STAGED_ENV.path(project)
 
 
 def _kept_for_join(project: Project) -> list[Path]:
@@ -86,8 +84,7 @@ def _has_content(path: Path, content: bytes) -> bool:
 
 def staged(project: Project) -> Files:
     """The files that `stage` has taken; none before its first call."""
-    path = project.state / _STAGED
-    return decode(path.read_bytes()) if path.exists() else {}
+    return _as_files(STAGED_CONFIGURATION.read(project) or {})
 
 
 def for_guard(files: Files) -> Files:
@@ -109,11 +106,21 @@ def restore(root: Path, files: Files, *, only: str = "") -> list[str]:
 
 
 def encode(files: Files) -> bytes:
-    return json.dumps({name: files[name].decode(errors="surrogateescape") for name in sorted(files)}).encode()
+    """Pack files into one JSON object, as the project's volume stores them."""
+    return STAGED_CONFIGURATION.encode(_as_texts(files))
 
 
 def decode(content: bytes) -> Files:
-    return {name: text.encode(errors="surrogateescape") for name, text in json.loads(content).items()}
+    """Unpack the files that `encode` has packed into one JSON object."""
+    return _as_files(STAGED_CONFIGURATION.decode(content))
+
+
+def _as_texts(files: Files) -> dict[str, str]:
+    return {name: files[name].decode(errors="surrogateescape") for name in sorted(files)}
+
+
+def _as_files(texts: Mapping[str, str]) -> Files:
+    return {name: text.encode(errors="surrogateescape") for name, text in texts.items()}
 
 
 def of_folder(folder: Path) -> Files:
@@ -171,5 +178,4 @@ def delete(project: Project) -> None:
     project_folder.remember(project, None)
     if project.records != project.state:
         records.dissolve(project.records, project.state)
-    shutil.rmtree(project.state / records.APPLIED, ignore_errors=True)
     declarations.delete(project.state, Deleted.WITH_CONFIGURATION)

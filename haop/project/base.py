@@ -22,6 +22,7 @@ from haop.project import placement as placements
 from haop.project.credentials import Secrets
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV, STACK, STATE
 from haop.project.placement import Placement
+from haop.state.core.configuration import APPLIED, TLS_FOLDER
 from haop.state.core.operations import DRILLS
 
 _DEFAULT_PLACEMENT = Placement()
@@ -124,7 +125,7 @@ class Project:
     @property
     def is_home_lost(self) -> bool:
         """Whether the cluster had a home, and something other than haop has removed it."""
-        if not self.home or os.path.isdir(self.home / records.APPLIED):  # noqa: PTH112 - it never raises
+        if not self.home or os.path.isdir(APPLIED.path(self.home)):  # noqa: PTH112 - it never raises
             return False
         if self.root == self.home:
             return True
@@ -148,7 +149,7 @@ class Project:
     @property
     def tls(self) -> Path:
         """The folder of the cluster's certificate authority, and of the certificates that it has signed."""
-        applied = self.applied / STATE / "tls"
+        applied = self.applied / TLS_FOLDER.in_project
         if not self.is_applied:
             return self.authority
         # Only the folder has the key, which a service may need that is new to this copy.
@@ -162,7 +163,7 @@ class Project:
     @property
     def authority(self) -> Path:
         """As `tls`, but always in the project's folder, where applications find `ca.crt`."""
-        return self.state / "tls"
+        return TLS_FOLDER.path(self)
 
     @property
     def drills(self) -> Path:

@@ -11,6 +11,7 @@ from pathlib import Path
 from haop.model.config import reading
 from haop.project import pairing, placement, records
 from haop.project.names import CONFIG, ENV, ID_KEY, OWN_FOLDER, STATE
+from haop.state.core.configuration import APPLIED
 from haop.system import state_file
 
 
@@ -103,7 +104,7 @@ def _may_describe(root: Path, home: Path) -> bool:
     """One machine cannot have two clusters with one name. With another name and ID, it is another cluster's folder."""
     if name := name_in(root):
         return name == placement.name_of(home)
-    has_files = (root / CONFIG).exists() or os.path.lexists(root / STATE / records.APPLIED)
+    has_files = (root / CONFIG).exists() or os.path.lexists(root / APPLIED.in_project)
     return has_files and not id_in(root)
 
 
@@ -121,4 +122,4 @@ def _homes() -> list[Path]:
 
 
 def _is_in_use(home: Path | None) -> bool:
-    return home is not None and os.path.isdir(home / records.APPLIED)  # noqa: PTH112 - it never raises
+    return home is not None and os.path.isdir(APPLIED.path(home))  # noqa: PTH112 - it never raises

@@ -13,6 +13,7 @@ from haop.model import named_folder
 from haop.model.hint import Hint
 from haop.project import identity, records
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_CLIENT, NEXT, STACK, STATE
+from haop.state.core.configuration import APPLIED
 from haop.system import privileges
 
 
@@ -78,7 +79,7 @@ def named_by_compose_files(application: Path) -> Iterator[Path]:
 def is_project(folder: Path) -> bool:
     if (folder / CONFIG).is_file():
         return True
-    has_state = os.path.lexists(folder / STATE / records.APPLIED)
+    has_state = os.path.lexists(folder / APPLIED.in_project)
     return has_state and os.path.isdir(identity.records_of(folder) / APPLIED_CONFIGURATION)  # noqa: PTH112 - it never raises
 
 
@@ -110,7 +111,7 @@ def _written_paths(root: Path) -> Iterator[Path]:
             folders.clear()
             continue
         # The links of the applied copy are replaced, never written through.
-        links = {CURRENT, NEXT} if Path(top).parent == root / STATE / records.APPLIED else set()
+        links = {CURRENT, NEXT} if Path(top).parent == root / APPLIED.in_project else set()
         yield from (Path(top, name) for name in (*folders, *files) if name not in links)
         folders[:] = [name for name in folders if not name.startswith("postgres-")]  # a copy of PostgreSQL's package
 

@@ -19,10 +19,11 @@ from haop.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
-from haop.project import Project, records
+from haop.project import Project
 from haop.project.audit import record
 from haop.runtimes.compose import bundle
 from haop.runtimes.compose.bundle import RECORDS_VOLUME
+from haop.state.core.configuration import APPLIED
 from haop.system import mirror
 from haop.system.files import shipped
 
@@ -39,7 +40,7 @@ def attach_mirror(project: Project) -> None:
     """From here on the records that this process writes reach the volume. Docker is not asked before the first."""
     if project.home:
         find = partial(_find, project, project.home.name)
-        mirror.attach(mirror.Mirror(project.home, find, marker=records.APPLIED, ignored=_IGNORED, volatile=_VOLATILE))
+        mirror.attach(mirror.Mirror(project.home, find, marker=APPLIED.name, ignored=_IGNORED, volatile=_VOLATILE))
 
 
 def refill(project: Project) -> None:

@@ -11,15 +11,16 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from haop.errors import HaopError, Refused
-from haop.project import ENV, STATE, Project, shared_configuration
+from haop.project import ENV, Project, shared_configuration
 from haop.project import applied as applied_copy
 from haop.runtimes.hosts.stack import FILES, HostStack, packed
+from haop.state.core.configuration import CERTIFICATE, PRIVATE_KEY, TLS_FOLDER
 from haop.state.core.runtimes import SHARED_FILES, SharedFiles
 from haop.system import state_file
 
 BEHIND = f"{ENV} was changed on another machine, and the cluster uses that one"
-TAKE_OVER = f"take it over: move {ENV} and {STATE}/tls away, then haop join"
-_NAMES = (ENV, f"{STATE}/tls/ca.crt", f"{STATE}/tls/ca.key")
+TAKE_OVER = f"take it over: move {ENV} and {TLS_FOLDER.in_project} away, then haop join"
+_NAMES = (ENV, CERTIFICATE.named("ca").in_project, PRIVATE_KEY.named("ca").in_project)
 _DOCUMENT = "operator.json"
 
 

@@ -21,11 +21,11 @@ from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.project import CURRENT, STACK, Project, applied, project_folder
-from haop.project.records import APPLIED
 from haop.runtimes import fence_marker, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.runtimes.local import logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
+from haop.state.core.configuration import APPLIED
 from haop.system import pids
 from haop.system.privileges import RunAs
 from haop.system.programs import run, spawn, stream
@@ -45,7 +45,7 @@ class LocalRuntime(Runtime):
         self._project = project
         self._spec = project.spec
         self._state = project.state
-        self._applied = project.state / APPLIED / STACK
+        self._applied = APPLIED.path(project) / STACK
         self._folders = LocalFolders(project.state / "local", project.spec.local.user)
         self._pids: dict[str, tuple[int, str | None]] = {}  # a cache for `frozen`: each node's PID and its identity
 

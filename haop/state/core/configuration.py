@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from haop.model.hint import Hint
 from haop.state.record import Deleted, Entry, Kind, Location, Record
 
 RENDERED_DIGESTS = Record(
@@ -38,3 +39,44 @@ PROGRAMS = Record(
     reserved=True,
 )
 DATA_VERSION = Record("data-version", int, about="The major version of the data.", deleted=Deleted.WITH_CONFIGURATION)
+APPLIED = Entry(
+    "applied",
+    about="The applied configuration. A state directory is complete once it has this folder.",
+    kind=Kind.TREE,
+    deleted=Deleted.WITH_CONFIGURATION,
+    mirrored=False,  # `apply.sh` writes it into the mirror's volume
+    moved=False,
+    linked=True,
+)
+STAGED_CONFIGURATION = Record(
+    "secrets/project.json",
+    dict[str, str],
+    about="The files that are applied next, by their paths in the project folder.",
+    location=Location.PROJECT,
+    secret=True,
+    repair=Hint("write it again: haop up", "up"),
+)
+STAGED_ENV = Record(
+    "secrets/project.env",
+    bytes,
+    about="The `.env` among those files, for Compose.",
+    location=Location.PROJECT,
+    secret=True,
+)
+TLS_FOLDER = Entry(
+    "tls",
+    about="The cluster's certificate authority, and the certificates that it has signed.",
+    kind=Kind.FOLDER,
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+)
+CERTIFICATE = Entry(
+    "tls/*.crt", about="A certificate; `ca.crt` is the authority's.", location=Location.PROJECT, deleted=Deleted.BY_USER
+)
+PRIVATE_KEY = Entry(
+    "tls/*.key",
+    about="The private key of a certificate.",
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
+)
