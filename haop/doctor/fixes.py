@@ -18,6 +18,7 @@ from haop.postgres.connection import connected
 from haop.project import ENV, STATE, Project
 from haop.project.audit import audited
 from haop.runtimes.local import preflight
+from haop.state.core.runtimes import NODE_FOLDERS
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +67,7 @@ def _chmod(project: Project, path: str, mode: int) -> Callable[[], None]:
     """Change a mode. In the nodes' folders, act as the servers' user, who could replace the file with a symlink."""
 
     def change() -> None:
-        is_node_file = path.startswith(f"{STATE}/local/")
+        is_node_file = path.startswith(f"{NODE_FOLDERS.in_project}/")
         with preflight.server_user(project).files() if is_node_file else nullcontext():
             (project.root / path).chmod(mode)
 

@@ -17,6 +17,7 @@ from haop.operations import render, salvage
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
 from haop.runtimes.compose import bundle
 from haop.runtimes.local import preflight
+from haop.state.core.runtimes import NODE_FOLDERS
 from haop.system import privileges
 from haop.system.programs import run
 
@@ -79,7 +80,7 @@ def passwords(secrets: Secrets) -> tuple[str, ...]:
 def _inside(project: Project) -> Iterator[str]:
     spec = project.spec
     if not spec.deployment.in_containers:
-        yield f"the data of all nodes ({STATE}/local)"
+        yield f"the data of all nodes ({NODE_FOLDERS.in_project})"
     elif project.placement.no_home and spec.guard.enabled:
         yield f"the guard's records and configuration ({STATE}), because {project.placement.no_home}"
     elif spec.guard.enabled and spec.deployment.has_guard and not spec.guard_is_service:
@@ -94,7 +95,7 @@ def _inside(project: Project) -> Iterator[str]:
 def _logs(project: Project) -> Iterator[tuple[str, int]]:
     for node in project.spec.nodes:
         with suppress(OSError):
-            yield node.name, (project.state / "local" / node.name / "log").lstat().st_size
+            yield node.name, (NODE_FOLDERS.path(project) / node.name / "log").lstat().st_size
 
 
 def _as_server_user(project: Project, read: Callable[[], Iterator[T]]) -> tuple[T, ...]:
@@ -132,7 +133,7 @@ def _writable(project: Project) -> Iterator[tuple[str, int]]:
 
 def _links(project: Project) -> Iterator[tuple[str, str]]:
     """Only the data directory itself may be a link, to another disk."""
-    for path in sorted(project.state.glob("local/*/*")):
+    for path in sorted(NODE_FOLDERS.path(project).glob("*/*")):
         with suppress(OSError):
             if path.name != "data":
                 yield str(path.relative_to(project.root)), str(path.readlink())

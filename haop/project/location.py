@@ -14,6 +14,7 @@ from haop.model.hint import Hint
 from haop.project import identity, records
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_CLIENT, NEXT, STACK, STATE
 from haop.state.core.configuration import APPLIED
+from haop.state.core.runtimes import METRICS_FOLDER, NODE_FOLDERS
 from haop.system import privileges
 
 
@@ -107,7 +108,10 @@ def _written_paths(root: Path) -> Iterator[Path]:
     """The existing files and folders that haop itself writes."""
     yield from (root / name for name in (ENV, f"{ENV}.example", ".gitignore", STACK, STATE))
     for top, folders, files in chain(os.walk(root / STACK), os.walk(root / STATE)):
-        if Path(top) in {root / STATE / "local", root / STATE / "metrics"}:  # there the guard listens on a socket
+        if Path(top) in {
+            root / NODE_FOLDERS.in_project,
+            root / METRICS_FOLDER.in_project,
+        }:  # there the guard listens on a socket
             folders.clear()
             continue
         # The links of the applied copy are replaced, never written through.

@@ -18,6 +18,7 @@ from haop.model.hint import Hint
 from haop.project import Project, audit, identity, peek
 from haop.project.names import OWN_FOLDER
 from haop.project.record_file import RecordFile
+from haop.state.core.runtimes import NODE_FOLDERS, PROCESS_FOLDER
 from haop.state.record import Damaged
 from haop.system import pids
 
@@ -107,7 +108,7 @@ def _is_original(folder: Path, project: Project) -> bool:
         return False
     try:
         other = peek(folder)
-        if not (other and (other.home or other.spec.hosts or (other.state / "local").is_dir())):
+        if not (other and (other.home or other.spec.hosts or (NODE_FOLDERS.path(other)).is_dir())):
             return False
         return not {*_resources(other)}.isdisjoint(_resources(project))
     except BadConfiguration:
@@ -124,8 +125,8 @@ def _resources(project: Project) -> Iterator[Path | str | int]:
         yield f"over hosts: {project.spec.name}"  # with other hosts too: a copy's records have the former ones
     yield from project.spec.application.volumes.values()
     yield from (Path(each.wal).resolve() for each in project.spec.sidecars.values() if each.wal)
-    yield from ((project.state / "local" / node.name / "data").resolve() for node in project.spec.nodes)
-    for path in (project.state / "processes").glob("*.json"):
+    yield from ((NODE_FOLDERS.path(project) / node.name / "data").resolve() for node in project.spec.nodes)
+    for path in (PROCESS_FOLDER.path(project)).glob("*.json"):
         with suppress(FileNotFoundError, KeyError, ValueError):
             process = json.loads(path.read_bytes())
             if pids.is_running(process["pid"], process["identity"]):

@@ -21,6 +21,7 @@ from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.service import Service
 from haop.runtimes import fence_marker, kept_wal
 from haop.runtimes.local import logs, preflight, processes
+from haop.state.core.runtimes import PROCESS_FOLDER
 from haop.system import files, private_files, state_file
 from haop.system.files import sync_folder
 from haop.system.privileges import RunAs
@@ -72,7 +73,7 @@ class LocalFolders:
 
     def record(self, name: str) -> Path:
         """The record of the node's process; it belongs to haop and not to the servers' user."""
-        return self.home.with_name("processes") / f"{name}.json"
+        return self.home.with_name(PROCESS_FOLDER.name) / f"{name}.json"
 
     @contextmanager
     def starting(self, name: str) -> Iterator[None]:

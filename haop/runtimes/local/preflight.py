@@ -17,6 +17,7 @@ from haop.postgres.binaries import Installation
 from haop.postgres.log import rejected_settings
 from haop.project import Project
 from haop.runtimes.local import processes
+from haop.state.core.runtimes import NODE_FOLDERS, POSTGRES_PROGRAMS
 from haop.system import private_files
 from haop.system.privileges import RunAs
 from haop.system.programs import run
@@ -106,7 +107,7 @@ def copy_package(found: Installation, state: Path) -> Path:
     The copy appears only when it is complete.
     """
     package = found.bindir.parent.parent
-    target = state / f"postgres-{found.major}"
+    target = POSTGRES_PROGRAMS.named(str(found.major)).path(state)
     if any(letter in str(target) for letter in '$`"\\'):  # initdb runs postgres through a shell
         raise Refused(
             f'PostgreSQL cannot run in {target}: the path contains $, `, " or \\',
@@ -167,7 +168,7 @@ def choose_user(configured: str | None, existing: Path) -> RunAs:
 
 def server_user(project: Project) -> RunAs:
     """The user for the servers of a project's local runtime. Raises the errors of `choose_user`."""
-    return choose_user(project.spec.local.user, project.state / "local")
+    return choose_user(project.spec.local.user, NODE_FOLDERS.path(project))
 
 
 def _candidates(configured: str | None, existing: Path) -> Iterator[pwd.struct_passwd]:

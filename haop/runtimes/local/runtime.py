@@ -26,6 +26,7 @@ from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.runtimes.local import logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
 from haop.state.core.configuration import APPLIED
+from haop.state.core.runtimes import NODE_FOLDERS
 from haop.system import pids
 from haop.system.privileges import RunAs
 from haop.system.programs import run, spawn, stream
@@ -46,7 +47,7 @@ class LocalRuntime(Runtime):
         self._spec = project.spec
         self._state = project.state
         self._applied = APPLIED.path(project) / STACK
-        self._folders = LocalFolders(project.state / "local", project.spec.local.user)
+        self._folders = LocalFolders(NODE_FOLDERS.path(project), project.spec.local.user)
         self._pids: dict[str, tuple[int, str | None]] = {}  # a cache for `frozen`: each node's PID and its identity
 
     @property

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from haop.model.config.hosts import HostSpec
 from haop.model.hint import Hint
-from haop.state.record import Entry, Kind, Location, Record
+from haop.state.record import Deleted, Entry, Kind, Location, Record
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,4 +54,25 @@ METRICS_FOLDER = Entry(
 )
 PLANNED_GUARD_EXIT = Record(
     "guard/planned-exit", str, about="The period in which the guard's container last exited on purpose.", durable=False
+)
+NODE_FOLDERS = Entry(
+    "local",
+    about="With local processes: the data, the log and the secrets of each service.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+    secret=True,
+)
+PROCESS_FOLDER = Entry(
+    "processes",
+    about="With local processes: the process ID and start time of each service.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+    durable=False,
+)
+POSTGRES_PROGRAMS = Entry(
+    "postgres-*",
+    about="A copy of PostgreSQL's pip package, if the servers' user cannot read the original.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
 )
