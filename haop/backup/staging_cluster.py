@@ -25,6 +25,7 @@ from haop.operations.apply import apply
 from haop.operations.init import InitOptions
 from haop.postgres.connection import connected, query
 from haop.project import CONFIG, ENV, env_file, rendering, toml_text
+from haop.state.core.runtimes import SERVICE_SECRETS
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
@@ -217,6 +218,6 @@ def _remove_sidecars(reader: Cluster) -> None:
     """Remove the services, their scripts and their secrets."""
     for name, sidecar in reader.project.spec.sidecars.items():
         reader.runtime.remove(name)
-        shutil.rmtree(reader.project.state / "secrets" / name, ignore_errors=True)
+        shutil.rmtree(SERVICE_SECRETS.named(name).path(reader.project), ignore_errors=True)
         for script in sidecar.templates:
             (reader.project.stack / script).unlink(missing_ok=True)

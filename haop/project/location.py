@@ -14,7 +14,7 @@ from haop.model.hint import Hint
 from haop.project import identity, records
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_CLIENT, NEXT, STACK, STATE
 from haop.state.core.configuration import APPLIED
-from haop.state.core.runtimes import METRICS_FOLDER, NODE_FOLDERS
+from haop.state.core.runtimes import METRICS_FOLDER, NODE_FOLDERS, SERVICE_SECRETS
 from haop.system import privileges
 
 
@@ -59,7 +59,10 @@ def find(start: Path) -> Path:
 
 def adopted_projects(application: Path) -> list[Path]:
     """The projects in an application's folder that have had its database service."""
-    traces = (f"{STACK}/{GUEST_CLIENT}", f"{STATE}/secrets/endpoint/passfile")  # a checkout leaves the second
+    traces = (
+        f"{STACK}/{GUEST_CLIENT}",
+        f"{SERVICE_SECRETS.named('endpoint').in_project}/passfile",
+    )  # a checkout leaves the second
     guests = (each for each in application.glob("*/") if any(os.path.isfile(each / name) for name in traces))  # noqa: PTH113 - it never raises
     return [*filter(is_project, guests)]
 

@@ -12,6 +12,8 @@ from pathlib import Path
 from haop.model.service import Service
 from haop.project import Project, applied
 from haop.project.applied import Files
+from haop.state.core.passwords import SECRETS_FOLDER
+from haop.state.core.runtimes import BUNDLE, BUNDLE_VARIABLES, SERVICE_SECRETS
 from haop.system import package, state_file
 
 APPLY = "haop_apply"  # no node can have an underscore in its name
@@ -21,7 +23,6 @@ RECORDS_VOLUME = "haop_records"  # the mirror of the state directory
 PROJECT_FILES = "files.json"  # in PROJECT_VOLUME
 CHANGED = ".changed"  # in a volume of secrets; its time is that of their last change
 _SECRETS_SUFFIX = "_secrets"
-_TAR, _VARIABLES = "bundle.tar", "bundle.env"  # in `.haop/secrets`
 
 
 def secrets_volume(service: str) -> str:
@@ -39,10 +40,9 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
 
     In the bundle, the text `hba` precedes the rules of `pg_hba.conf`.
     """
-    folder = project.state / "secrets"
-    state_file.make_folder(folder, mode=0o700)
+    state_file.make_folder(SECRETS_FOLDER.path(project.state), mode=0o700)
     for service in services.values():
-        _write_secrets(folder / service.name, service)
+        _write_secrets(SERVICE_SECRETS.named(service.name).path(project), service)
         if project.placement.no_home:  # else apply.sh creates it
             for name in service.folders:
                 (project.state / name).mkdir(exist_ok=True)
@@ -54,20 +54,21 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
         "HAOP_DOCKER_SOCKET": owner_and_mode(Path(project.placement.socket)),
         "HAOP_INIT_SCRIPTS": _metadata_digest(project.root / scripts) if scripts else "",
     }
-    text = "".join(f"{name}={value}\n" for name, value in variables.items()).encode()
-    for name, wanted in ((_TAR, content), (_VARIABLES, text)):
-        if not (folder / name).exists() or (folder / name).read_bytes() != wanted:
-            state_file.replace(folder / name, wanted, mode=0o600, durable=False)  # it can be written again
+    text = "".join(f"{name}={value}\n" for name, value in variables.items())
+    if BUNDLE.read(project) != content:
+        BUNDLE.write(project, content)
+    if BUNDLE_VARIABLES.read(project) != text:
+        BUNDLE_VARIABLES.write(project, text)
 
 
 def is_written(project: Project) -> bool:
     """Return whether the bundle and the file of its environment variables exist."""
-    return all((project.state / "secrets" / name).exists() for name in (_TAR, _VARIABLES))
+    return BUNDLE.exists(project) and BUNDLE_VARIABLES.exists(project)
 
 
 def variables(project: Project) -> list[str]:
     """Return the environment variables of the one-shot service `haop_apply`, as NAME=value."""
-    return (project.state / "secrets" / _VARIABLES).read_text(encoding="utf-8").splitlines()
+    return BUNDLE_VARIABLES.path(project).read_text(encoding="utf-8").splitlines()
 
 
 def _files_by_folder(project: Project, hba: str) -> dict[str, Files]:
@@ -75,7 +76,7 @@ def _files_by_folder(project: Project, hba: str) -> dict[str, Files]:
     spec, stack = project.spec, {**applied.of_folder(project.stack)}
     stack["pg_hba.conf"] = hba.encode() + stack["pg_hba.conf"]
     names = (*(node.name for node in spec.nodes), *spec.sidecars)
-    secrets = {name: applied.of_folder(project.state / "secrets" / name) for name in names}
+    secrets = {name: applied.of_folder(SERVICE_SECRETS.named(name).path(project)) for name in names}
     folders = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}
     if configuration := applied.staged(project):
         folders[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}

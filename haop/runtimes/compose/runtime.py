@@ -49,6 +49,7 @@ from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
 from haop.runtimes.names import is_node
+from haop.state.core.runtimes import SERVICE_SECRETS
 from haop.system.tolerance import tolerated
 
 _HOST, _PORT = "127.0.0.1", 5432
@@ -318,7 +319,7 @@ class ComposeRuntime(Runtime):
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
         """Run a job on a node's volume in a temporary container of the nodes' image, and yield its output."""
-        secrets, files = self._volume(bundle.secrets_volume(node)), self.stack.project.state / "secrets" / node
+        secrets, files = self._volume(bundle.secrets_volume(node)), SERVICE_SECRETS.named(node).path(self.stack.project)
         is_applied = self.stack.containers.volume_exists(bundle.secrets_volume(node))  # not by an earlier release
         return scripts.run_job(
             self.stack.containers,

@@ -76,3 +76,27 @@ POSTGRES_PROGRAMS = Entry(
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,
 )
+SERVICE_SECRETS = Entry(
+    "secrets/*",
+    about="On Compose: a folder with the passwords, certificates and code of one service.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+    secret=True,
+    durable=False,
+)
+BUNDLE = Record(
+    "secrets/bundle.tar",
+    bytes,
+    about="Everything that the service `haop_apply` copies into the volumes.",
+    location=Location.PROJECT,
+    secret=True,
+    durable=False,
+)
+BUNDLE_VARIABLES = Record(
+    "secrets/bundle.env",
+    str,
+    about="The variables of the service `haop_apply`.",
+    location=Location.PROJECT,
+    secret=True,
+    durable=False,
+)
