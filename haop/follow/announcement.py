@@ -2,11 +2,11 @@
 
 from haop.guard import application_stack
 from haop.monitoring import expected, planned_stop
-from haop.monitoring.config import SOCKET
 from haop.project import Project, guard_hold, pairing, planned_work
 from haop.project.audit import record
 from haop.project.pairing import Pairing, Stage
 from haop.project.planned_work import NODES_STOPPED, PROMOTE, STACK_STOPPED
+from haop.state.core.runtimes import METRICS_FOLDER
 
 _RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}
 
@@ -20,7 +20,7 @@ def renew(project: Project) -> None:
         if contact and contact.own.position:
             planned_work.note(records, None)
     if planned_work.running_command(project) in _RESTART_THE_GUARD or expected.of(project).rebuilding:
-        planned_stop.announce_restart((records / SOCKET).parent)
+        planned_stop.announce_restart(METRICS_FOLDER.path(records))
 
 
 def of_new_role(project: Project, own: Pairing) -> None:
